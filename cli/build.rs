@@ -62,7 +62,7 @@ fn script(hot: &str) -> String {
     for pattern in [str::to_owned, with_any_hash] {
         for group in hot.split("\n#").skip(1) {
             script += "*(";
-            for name in BTreeSet::from_iter(group.lines().skip(1).map(pattern)) {
+            for name in group.lines().skip(1).map(pattern).collect::<BTreeSet<_>>() {
                 script.extend([" .text.", &name, " .text.unlikely.", &name]);
             }
             script += ")\n";

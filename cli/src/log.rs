@@ -138,8 +138,8 @@ mod tests {
         }
         let dropped = log.backlog.dropped_lines.load(Relaxed);
         drop(log);
-        let kept = Vec::from_iter(read.iter().map(|line| line.parse::<usize>().unwrap()));
-        assert_eq!(kept[..QUEUE_LINES], Vec::from_iter(0..QUEUE_LINES));
+        let kept: Vec<_> = read.iter().map(|line| line.parse::<usize>().unwrap()).collect();
+        assert_eq!(kept[..QUEUE_LINES], (0..QUEUE_LINES).collect::<Vec<_>>());
         assert!(kept.len() <= QUEUE_LINES + 1);
         assert_eq!(kept.len() as u64 + dropped, total as u64);
     }

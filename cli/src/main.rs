@@ -66,7 +66,7 @@ fn main() -> ExitCode {
 
 /// The arguments, with those of a configuration file. In a client, fails for a command that it lacks.
 fn command_line() -> Result<Vec<OsString>, CliError> {
-    let line = Vec::from_iter(std::env::args_os());
+    let line: Vec<_> = std::env::args_os().collect();
     #[cfg(feature = "node")]
     let line = args::config::expand(line)?;
     if !cfg!(feature = "node") {

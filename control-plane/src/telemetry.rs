@@ -133,9 +133,12 @@ mod tests {
             requests.record(class, 200, Duration::ZERO);
         }
         assert_eq!(requests.0.len(), CLASSES_MAX + 1);
-        let repeated =
-            requests.0.iter().map(|(class, counts)| (class.resource, counts.codes[&200]));
-        let repeated: Vec<_> = repeated.filter(|(_, count)| *count > 1).collect();
+        let repeated: Vec<_> = requests
+            .0
+            .iter()
+            .map(|(class, counts)| (class.resource, counts.codes[&200]))
+            .filter(|(_, count)| *count > 1)
+            .collect();
         assert_eq!(repeated, [("other", 10), ("widgets", 2)]);
     }
 }

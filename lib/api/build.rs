@@ -112,8 +112,8 @@ impl<'t> Nodes<'t> {
             let item = self.node(item, "")?;
             let keys = match list.split_once('=') {
                 Some((_, keys)) => {
-                    let keys = keys.split(',').map(|key| format!("Name::Borrowed({key:?})"));
-                    let keys: Vec<String> = keys.collect();
+                    let keys: Vec<String> =
+                        keys.split(',').map(|key| format!("Name::Borrowed({key:?})")).collect();
                     format!("ListKind::Map(List::Borrowed(&[{}]))", keys.join(", "))
                 }
                 None if list == "set" => "ListKind::Set".to_owned(),

@@ -88,7 +88,7 @@ fn type_name(qualified: &str) -> &str {
 
 /// `podIPs` becomes `pod_ips`, and `hostIPC` becomes `host_ipc`.
 fn snake_case(field: &str) -> String {
-    let letters = Vec::from_iter(field.chars());
+    let letters: Vec<_> = field.chars().collect();
     let mut name = String::new();
     for (index, letter) in letters.iter().enumerate() {
         let follows_lower = index.checked_sub(1).and_then(|before| letters.get(before));
@@ -125,7 +125,7 @@ fn methods(kind: &str) -> (Vec<String>, &str) {
             JSON.to_owned(),
         ]
     };
-    let owned = |all: &[&str]| Vec::from_iter(all.iter().map(|method| (*method).to_owned()));
+    let owned = |all: &[&str]| all.iter().map(|method| (*method).to_owned()).collect::<Vec<_>>();
     match kind {
         "string" | "bytes" | "quantity" => (scalar("as_str", "String"), "&str"),
         "int32" | "int64" => (scalar("as_i64", "Number"), "i64"),

@@ -63,8 +63,11 @@ impl FromStr for PidsLimit {
         if text == "-1" {
             return Ok(Self(None));
         }
-        let limit = text.parse().ok().filter(|limit| *limit > 0);
-        let limit = limit.ok_or("must be a positive number, or -1 for no limit")?;
+        let limit = text
+            .parse()
+            .ok()
+            .filter(|limit| *limit > 0)
+            .ok_or("must be a positive number, or -1 for no limit")?;
         Ok(Self(Some(limit)))
     }
 }

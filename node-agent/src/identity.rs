@@ -306,8 +306,7 @@ impl IdentityStore {
     pub fn servers(&self) -> Result<Vec<Server>, IdentityError> {
         let text = self.read(SERVERS)?.unwrap_or_default();
         let addresses: Vec<String> = serde_json::from_str(&text).unwrap_or_default();
-        let parsed = addresses.iter().map(|address| address.parse());
-        Ok(parsed.filter_map(Result::ok).collect())
+        Ok(addresses.iter().map(|address| address.parse()).filter_map(Result::ok).collect())
     }
 
     /// Stores the server list for the next start.

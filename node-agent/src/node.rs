@@ -159,7 +159,10 @@ impl NodeSyncer {
     async fn warn_if_gateway_unapproved(&mut self, found: &Value) -> Result<(), ClientError> {
         let unapproved = gateway::unapproved(&self.facts, found);
         let was_warned = std::mem::replace(&mut self.told, unapproved.is_some());
-        let Some(message) = unapproved.filter(|_| !was_warned) else {
+        if was_warned {
+            return Ok(());
+        }
+        let Some(message) = unapproved else {
             return Ok(());
         };
         tracing::warn!("{message}");

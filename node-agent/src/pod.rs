@@ -130,10 +130,12 @@ impl DesiredPod {
             .as_ref()
             .map(|_| meta.deletion_grace_period_seconds.map_or(grace, seconds));
         let status = wire.status.as_ref();
-        let ephemeral = spec.ephemeral_containers.iter().flatten();
-        let ephemeral = Vec::from_iter(
-            ephemeral.filter_map(|one| serde_json::from_value(serde_json::json!(one)).ok()),
-        );
+        let ephemeral: Vec<_> = spec
+            .ephemeral_containers
+            .iter()
+            .flatten()
+            .filter_map(|one| serde_json::from_value(serde_json::json!(one)).ok())
+            .collect();
         let mut parts = parts(spec, &ephemeral, status);
         if let Some(first) = parts.iter_mut().find(|part| part.role == Role::Main) {
             first.has_readiness |=
@@ -237,8 +239,7 @@ impl DesiredPod {
 
 /// A spec's init containers, followed by its main containers.
 fn regular_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
-    let inits = spec.init_containers.iter().flatten();
-    inits.chain(&spec.containers)
+    spec.init_containers.iter().flatten().chain(&spec.containers)
 }
 
 /// The protocol of a container port. Defaults to TCP.

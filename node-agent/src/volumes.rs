@@ -299,8 +299,7 @@ impl Volumes {
     #[must_use]
     pub fn stored(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
-        let names = entries.map(|entry| entry.file_name().into_string());
-        names.filter_map(Result::ok).collect()
+        entries.map(|entry| entry.file_name().into_string()).filter_map(Result::ok).collect()
     }
 
     /// The path of a container attempt's termination message file.
@@ -337,11 +336,9 @@ impl Volumes {
     pub(crate) fn files_size(&self, uid: &str) -> i64 {
         let dir = self.root.join(uid);
         let dirs = [dir.join("messages"), dir];
-        let entries = dirs.iter().filter_map(|dir| fs::read_dir(dir).ok());
-        let found = entries.flatten().flatten();
+        let found = dirs.iter().filter_map(|dir| fs::read_dir(dir).ok()).flatten().flatten();
         let files = found.filter_map(|entry| entry.metadata().ok().filter(fs::Metadata::is_file));
-        let sizes = files.filter_map(|file| i64::try_from(file.len()).ok());
-        sizes.sum()
+        files.filter_map(|file| i64::try_from(file.len()).ok()).sum()
     }
 
     /// The path of a volume on this machine.

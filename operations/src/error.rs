@@ -194,10 +194,7 @@ pub enum Refusal {
 
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
-        match error.is(Reason::Expired) {
-            true => Self::TakenOver,
-            false => Self::Request(error),
-        }
+        if error.is(Reason::Expired) { Self::TakenOver } else { Self::Request(error) }
     }
 }
 

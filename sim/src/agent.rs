@@ -131,8 +131,7 @@ impl Agent {
             return Some(false);
         }
         let process = self.process.as_ref().filter(|process| process.synced)?;
-        let mut pods = process.pods.values();
-        Some(pods.any(|pod| pod.pod.name.starts_with(workload)))
+        Some(process.pods.values().any(|pod| pod.pod.name.starts_with(workload)))
     }
 
     /// Runs a scheduled task.
@@ -388,7 +387,10 @@ impl AgentStep<'_> {
     /// Parses a pod into the agent's form, if it is bound to this node.
     fn own_pod(&self, pod: &Object) -> Option<(Arc<str>, Arc<DesiredPod>)> {
         let bound = pod.pod()?.node.as_deref() == Some(self.name);
-        let wire = skiff_api::typed(&pod.to_value()).ok().filter(|_| bound)?;
+        let wire = skiff_api::typed(&pod.to_value()).ok()?;
+        if !bound {
+            return None;
+        }
         let pod = DesiredPod::read(wire)?;
         Some((Arc::clone(&pod.pod.uid), Arc::new(pod)))
     }

@@ -59,8 +59,7 @@ impl Log {
     /// The changes whose revision is greater than `behind` and at most `to`.
     pub fn between(&self, behind: Revision, to: Revision) -> impl Iterator<Item = &Change> {
         let index = |revision: Revision| usize::try_from(revision.0).unwrap_or(usize::MAX);
-        let changes = self.0.iter().take(index(to));
-        changes.skip(index(behind))
+        self.0.iter().take(index(to)).skip(index(behind))
     }
 
     /// The latest revision.

@@ -221,11 +221,13 @@ impl Search {
 
     fn is_new(&mut self, value: Option<u64>) -> bool {
         let behind = self.done.get(self.first..).unwrap_or_default();
-        let bits = behind.chunks(64).map(|chunk| {
-            let bits = chunk.iter().rev();
-            bits.fold(0_u64, |bits, done| (bits << 1) | u64::from(*done))
-        });
-        let mut bits: Vec<u64> = bits.collect();
+        let mut bits: Vec<u64> = behind
+            .chunks(64)
+            .map(|chunk| {
+                let bits = chunk.iter().rev();
+                bits.fold(0_u64, |bits, done| (bits << 1) | u64::from(*done))
+            })
+            .collect();
         while bits.last() == Some(&0) {
             bits.pop();
         }
@@ -233,8 +235,11 @@ impl Search {
     }
 
     fn open(&self) -> impl Iterator<Item = (usize, &Candidate)> {
-        let all = self.steps.iter().enumerate().skip(self.first);
-        all.filter(|(index, _)| self.done.get(*index) == Some(&false))
+        self.steps
+            .iter()
+            .enumerate()
+            .skip(self.first)
+            .filter(|(index, _)| self.done.get(*index) == Some(&false))
     }
 
     /// Whether all acknowledged operations have been ordered.
@@ -245,8 +250,10 @@ impl Search {
     fn note_furthest(&mut self) {
         let done = self.done.iter().filter(|done| **done).count();
         if done > self.furthest.0 {
-            let stuck = self.open().filter(|(_, step)| step.returned.is_some());
-            let stuck = stuck.min_by_key(|(_, step)| step.returned);
+            let stuck = self
+                .open()
+                .filter(|(_, step)| step.returned.is_some())
+                .min_by_key(|(_, step)| step.returned);
             self.furthest = (done, stuck.map_or(0, |(_, step)| step.index));
         }
     }

@@ -362,8 +362,8 @@ impl ServerStep<'_> {
         let Some(loops) = &mut self.running.loops else {
             return;
         };
-        let heard = self.running.last_heartbeats.iter();
-        let sent = heard.map(|(node, (_, sent))| (node.clone(), *sent));
+        let sent =
+            self.running.last_heartbeats.iter().map(|(node, (_, sent))| (node.clone(), *sent));
         if loops.fencing.begin(&env, sent) | loops.check_health(context, &env, heartbeats) {
             self.schedule(context, ServerThread::Driver);
         }
@@ -372,8 +372,11 @@ impl ServerStep<'_> {
     /// The nodes' heartbeats, evaluated by the real server's logic.
     fn heartbeats(&mut self, context: &Context) -> Heartbeats {
         let started = self.running.started;
-        let heard = self.running.last_heartbeats.iter();
-        let heard = heard.map(|(node, (at, _))| (node.clone(), at.since(started)));
+        let heard = self
+            .running
+            .last_heartbeats
+            .iter()
+            .map(|(node, (at, _))| (node.clone(), at.since(started)));
         let uptime = context.now.since(started);
         self.running.attention.heartbeats(uptime, heard)
     }

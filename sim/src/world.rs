@@ -58,10 +58,10 @@ impl World {
     pub fn new(options: &Options) -> Self {
         let mut context = Context::new(options.clone());
         let fault_schedule = faults::schedule(options, &mut context.rng.fork());
-        let servers = (0..options.servers).map(|index| Server::new(&mut context, index));
-        let servers: Vec<Server> = servers.collect();
-        let clients = (0..CLIENTS).map(|index| Client::new(&mut context, index));
-        let clients: Vec<Client> = clients.collect();
+        let servers: Vec<Server> =
+            (0..options.servers).map(|index| Server::new(&mut context, index)).collect();
+        let clients: Vec<Client> =
+            (0..CLIENTS).map(|index| Client::new(&mut context, index)).collect();
         for index in 0..options.servers {
             let delay = context.some_millis(0, 300);
             context.after(delay, Event::StartServer(index));
@@ -387,10 +387,7 @@ impl World {
     fn healing_time(&mut self) -> Duration {
         let mut members = self.servers.iter().filter_map(Server::member);
         self.has_been_unsteady |= members.any(|member| healed::has_unsteady_node(&member.state()));
-        match self.has_been_unsteady {
-            true => healed::WITHIN + healed::UNSTEADY_MAX,
-            false => healed::WITHIN,
-        }
+        if self.has_been_unsteady { healed::WITHIN + healed::UNSTEADY_MAX } else { healed::WITHIN }
     }
 
     fn why_not_healed(&self) -> Option<String> {

@@ -142,7 +142,7 @@ impl Browser {
         let strokes = keys
             .chars()
             .flat_map(|key| ["keyDown", "keyUp"].map(|kind| json!({"type": kind, "value": key})));
-        self.post("/actions", &json!({"actions": [{"type": "key", "id": "keyboard", "actions": Vec::from_iter(strokes)}]})).expect("press keys");
+        self.post("/actions", &json!({"actions": [{"type": "key", "id": "keyboard", "actions": strokes.into_iter().collect::<Vec<_>>()}]})).expect("press keys");
     }
 
     /// The script errors and policy violations since the last call.

@@ -74,8 +74,7 @@ impl Packet {
     /// Whether the packet contains this text.
     #[must_use]
     pub fn contains(&self, text: &str) -> bool {
-        let mut windows = self.0.windows(text.len());
-        windows.any(|window| window == text.as_bytes())
+        self.0.windows(text.len()).any(|window| window == text.as_bytes())
     }
 
     /// Whether this address is the packet's source or destination.

@@ -326,8 +326,7 @@ impl Cluster {
         let uid = format!("io.skiff.uid={}", text(&pod["metadata"]["uid"]));
         let all = self.docker.containers(&[&uid], false);
         let of_pod = |id: &String| {
-            let name = self.docker.inspect(id, "{{index .Config.Labels \"io.skiff.container\"}}");
-            !name.is_empty()
+            !self.docker.inspect(id, "{{index .Config.Labels \"io.skiff.container\"}}").is_empty()
         };
         all.into_iter().filter(of_pod).collect()
     }

@@ -21,7 +21,7 @@ pub fn assert_commands(program: &str, purpose: &str, steps: &[String]) {
 /// # Panics
 /// If the row differs.
 pub fn assert_steps(program: &str, steps: &[String]) {
-    let names = Vec::from_iter(steps.iter().map(|step| name_and_outcome(step).0));
+    let names: Vec<_> = steps.iter().map(|step| name_and_outcome(step).0).collect();
     assert_row(program, &[&names.join(", "), &result(steps)]);
 }
 
@@ -56,12 +56,12 @@ fn name_and_outcome(step: &str) -> (&str, &str) {
 }
 
 fn result(steps: &[String]) -> String {
-    let failures = steps
+    let failures: Vec<_> = steps
         .iter()
         .map(|step| name_and_outcome(step))
         .filter(|(_, outcome)| *outcome != WORKS)
-        .map(|(name, outcome)| format!("{name} ({outcome})"));
-    let failures = Vec::from_iter(failures);
+        .map(|(name, outcome)| format!("{name} ({outcome})"))
+        .collect();
     if failures.is_empty() {
         return WORKS.to_owned();
     }

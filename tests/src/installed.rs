@@ -38,10 +38,7 @@ pub fn wait_for_gateways(machines: &Machines) {
         let status = machines.shell(0, "skiff gateway status -o json").result()?;
         let parsed: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
         let count = parsed.get("gateways").and_then(|all| all.as_array());
-        match count.map(Vec::len) == Some(machines.count()) {
-            true => Ok(()),
-            false => Err(status),
-        }
+        if count.map(Vec::len) == Some(machines.count()) { Ok(()) } else { Err(status) }
     });
 }
 

@@ -134,7 +134,7 @@ pub fn without_numbers(text: &str) -> String {
             let varies = has_digit || word.split('-').any(is_template_hash);
             if varies { "#" } else { word }
         });
-        Vec::from_iter(words).join(" ") + "\n"
+        words.into_iter().collect::<Vec<_>>().join(" ") + "\n"
     });
     lines.collect()
 }

@@ -167,14 +167,14 @@ impl Client {
     /// of pgbench's transactions.
     pub fn check(&self, acknowledged: &[String]) -> Result<u64, String> {
         let ledger = self.sql("select id from ledger")?;
-        let ledger = BTreeSet::from_iter(ledger.lines());
+        let ledger: BTreeSet<_> = ledger.lines().collect();
         let lost = acknowledged.iter().filter(|id| !ledger.contains(id.as_str())).count();
         if lost > 0 {
             return Err(format!("{lost} of {} acknowledged commits are lost", acknowledged.len()));
         }
         run(&mut self.command(UP_MAX, "pg_amcheck", &["--heapallindexed"])).result()?;
         let row = self.sql(SUMS)?;
-        match Vec::from_iter(row.split('|')).as_slice() {
+        match row.split('|').collect::<Vec<_>>().as_slice() {
             [sums @ .., "0", count] if sums.iter().all(|sum| *sum == sums[0]) => {
                 count.parse().map_err(|_| row.clone())
             }

@@ -167,9 +167,10 @@ impl Options {
     }
 
     fn check(&self, flags: &[String]) -> Result<(), String> {
-        let (foreign, reason) = match self.is_of_releases {
-            true => (&["--minutes", "--fault", "--faults", "--machines"][..], "does not work with"),
-            false => (&["--steps", "--step", "--no-faults"][..], "needs"),
+        let (foreign, reason) = if self.is_of_releases {
+            (&["--minutes", "--fault", "--faults", "--machines"][..], "does not work with")
+        } else {
+            (&["--steps", "--step", "--no-faults"][..], "needs")
         };
         if let Some(flag) = flags.iter().find(|flag| foreign.contains(&flag.as_str())) {
             return Err(format!("{flag} {reason} --releases"));
@@ -177,9 +178,12 @@ impl Options {
         if !(1..=3).contains(&self.machines) {
             return Err("--machines needs 1, 2 or 3".to_owned());
         }
-        let has_bug = |invariant: &Invariant| match self.is_of_releases {
-            true => plant::in_releases(*invariant).is_some(),
-            false => Plant::of(*invariant).is_some(),
+        let has_bug = |invariant: &Invariant| {
+            if self.is_of_releases {
+                plant::in_releases(*invariant).is_some()
+            } else {
+                Plant::of(*invariant).is_some()
+            }
         };
         if let Some(invariant) = self.plant.filter(|invariant| !has_bug(invariant)) {
             return Err(format!("--plant {invariant:?} is for the other campaign"));
@@ -200,10 +204,7 @@ impl Options {
 /// The faults with their causes, or the steps of the release campaign.
 #[must_use]
 pub fn table(is_of_releases: bool) -> String {
-    match is_of_releases {
-        true => releases::table(),
-        false => faults::table(),
-    }
+    if is_of_releases { releases::table() } else { faults::table() }
 }
 
 /// Runs a campaign, prints its timeline, and returns the number of its faults or steps.
@@ -215,9 +216,10 @@ pub fn table(is_of_releases: bool) -> String {
 /// If the cluster cannot be set up, or a fault cannot be injected.
 pub fn run(options: &Options) -> Result<usize, Violation> {
     let mut lab = Lab::start(options.seed, options.machines);
-    let (outcome, unit) = match options.is_of_releases {
-        true => (releases::campaign(&mut lab, options), "steps"),
-        false => (campaign(&mut lab, options), "faults"),
+    let (outcome, unit) = if options.is_of_releases {
+        (releases::campaign(&mut lab, options), "steps")
+    } else {
+        (campaign(&mut lab, options), "faults")
     };
     match &outcome {
         Ok(count) => lab.note(&format!("seed {} passed {count} {unit}", options.seed)),
@@ -233,7 +235,7 @@ fn campaign(lab: &mut Lab, options: &Options) -> Result<usize, Violation> {
     let load = lab.deploy();
     let began = Instant::now();
     let planted = options.plant.and_then(Plant::of).map(|bug| bug.apply(lab));
-    let named = Vec::from_iter(options.rounds.iter().map(String::as_str).chain(planted));
+    let named: Vec<_> = options.rounds.iter().map(String::as_str).chain(planted).collect();
     let is_random = named.is_empty();
     let random = schedule::random(options.seed, options.machines)
         .take_while(|_| is_random && began.elapsed() < options.duration);

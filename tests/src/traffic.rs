@@ -95,8 +95,7 @@ impl Traffic {
     /// What each client has seen so far.
     #[must_use]
     pub fn reports(&self) -> Vec<ClientReport> {
-        let reports = self.clients.iter();
-        reports.map(|(report, _)| locked(report).clone()).collect()
+        self.clients.iter().map(|(report, _)| locked(report).clone()).collect()
     }
 
     /// Waits until every client has completed a request that began after this call.
@@ -108,9 +107,10 @@ impl Traffic {
         wait::until("every client makes progress", PROGRESS_MAX, || {
             let now = self.reports();
             let mut pairs = now.iter().zip(&before);
-            match pairs.all(|(now, before)| now.sent >= before.sent + 2) {
-                true => Ok(()),
-                false => Err(summary(&now)),
+            if pairs.all(|(now, before)| now.sent >= before.sent + 2) {
+                Ok(())
+            } else {
+                Err(summary(&now))
             }
         });
     }

@@ -71,8 +71,7 @@ impl WireguardWorld {
     #[must_use]
     pub fn device(&self, host: usize) -> Option<String> {
         let links = self.world.hosts().run_on(host, "ip -brief link");
-        let mut words = links.split_whitespace();
-        let found = words.find(|word| word.starts_with("skwg"));
+        let found = links.split_whitespace().find(|word| word.starts_with("skwg"));
         found.map(str::to_owned)
     }
 

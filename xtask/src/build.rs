@@ -35,8 +35,7 @@ impl Scope {
             Self::Units => [&PACKAGES[..], &["--exclude", SUITES_PACKAGE, "--tests"]].concat(),
             Self::Packages(names) => {
                 let names = names.iter().map(String::as_str).chain([FEATURES]);
-                let packages = names.flat_map(|name| ["--package", name]);
-                packages.chain(["--tests"]).collect()
+                names.flat_map(|name| ["--package", name]).chain(["--tests"]).collect()
             }
         }
     }

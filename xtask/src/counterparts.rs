@@ -252,13 +252,15 @@ pub(crate) fn client_go() -> Done {
         include_str!("../../tests/clients/go/record.go"),
     ];
     // The script contains the sources, so that a change to them repeats it.
-    let files = sources.iter().enumerate();
-    let files = files.map(|(number, text)| format!("cat >file{number}.go <<'END'\n{text}END\n"));
+    let files = sources
+        .iter()
+        .enumerate()
+        .map(|(number, text)| format!("cat >file{number}.go <<'END'\n{text}END\n"));
     let script = format!(
         r#"{}tools=$PWD/../go-toolchain
         export GO111MODULE=off CGO_ENABLED=0 GOPATH="$tools/root/usr/share/gocode" GOCACHE="$tools/cache"
         "$tools/bin/go" build -gcflags='all=-N -l' -ldflags=-w -o client ."#,
-        String::from_iter(files)
+        files.into_iter().collect::<String>()
     );
     install("go", &script)
 }

@@ -96,7 +96,7 @@ fn parse(args: &[String]) -> Done<Request<'_>> {
             Ok(Request::Pack { binary: Path::new(binary), out: Path::new(out) })
         }
         _ => {
-            let words = Vec::from_iter(args.iter().flat_map(|arg| arg.splitn(2, '=')));
+            let words: Vec<_> = args.iter().flat_map(|arg| arg.splitn(2, '=')).collect();
             let targets = words.chunks(2).map(|pair| match pair {
                 ["--target", name] => Architecture::parse(name),
                 _ => Err(TaskError::Usage(USAGE.to_owned())),
@@ -171,7 +171,7 @@ pub(crate) fn package(binary: &Path, out: &Path) -> Done {
 fn runs_on(needed: Glibc) -> String {
     let names = |has_it: bool| {
         let systems = SYSTEMS.iter().filter(|(_, glibc)| (*glibc >= needed) == has_it);
-        Vec::from_iter(systems.map(|(name, _)| *name)).join(", ")
+        systems.map(|(name, _)| *name).collect::<Vec<_>>().join(", ")
     };
     let mut sentences = Vec::new();
     if !names(true).is_empty() {
@@ -270,8 +270,10 @@ fn write_checksums(out: &Path) -> Done {
         name.starts_with("skiff") && endings.iter().any(|ending| name.ends_with(ending))
     };
     let entries = fs::read_dir(out).map_err(failed(out))?.flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    let names = BTreeSet::from_iter(names.filter(is_released));
+    let names: BTreeSet<_> = entries
+        .filter_map(|entry| entry.file_name().into_string().ok())
+        .filter(is_released)
+        .collect();
     let sums = read(Command::new("sha256sum").args(names).current_dir(out))?;
     write(&out.join("SHA256SUMS"), &format!("{sums}\n"))?;
     shell::say(&format!("{}:\n{sums}", out.display()));
@@ -350,7 +352,7 @@ mod tests {
             ("--target arm64 skiff out", None),
         ];
         for (line, expected) in cases {
-            let args = Vec::from_iter(line.split_whitespace().map(str::to_owned));
+            let args: Vec<_> = line.split_whitespace().map(str::to_owned).collect();
             assert_eq!(parse(&args).ok(), expected, "{line}");
         }
     }

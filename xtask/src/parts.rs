@@ -95,8 +95,8 @@ pub(crate) fn tests(work: Work) -> Option<Selection> {
         Units => selection.filter = format!("{FULL} and not {END_TO_END}"),
         Suites(pattern) => {
             let starting = |pattern| format!("test(/^{pattern}/)");
-            let earlier = patterns().take_while(|other| *other != pattern);
-            let earlier: Vec<String> = earlier.map(starting).collect();
+            let earlier: Vec<String> =
+                patterns().take_while(|other| *other != pattern).map(starting).collect();
             let own = format!("{END_TO_END} and {FULL} and {}", starting(pattern));
             selection.scope = Scope::Suites;
             selection.filter = selection::without(&own, &earlier);

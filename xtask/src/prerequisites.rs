@@ -24,8 +24,7 @@ pub(crate) struct Prerequisites {
 impl Prerequisites {
     /// Those of the rows of `SUITES` and `BINARIES` for which `is_selected` holds.
     pub(crate) fn new(is_selected: impl Fn(&str) -> bool) -> Self {
-        let all = SUITES.iter().copied().chain(BINARIES);
-        let selected = all.filter(|(name, _)| is_selected(name));
+        let selected = SUITES.iter().copied().chain(BINARIES).filter(|(name, _)| is_selected(name));
         Self {
             suites: selected.map(|(name, needs)| (name, needs.to_vec())).collect(),
             verdicts: BTreeMap::new(),
@@ -108,6 +107,5 @@ fn of_machine(needs: &[Need]) -> Vec<Need> {
     let is_needed = |(basic, parts): &(Need, &[Need])| {
         needs.iter().any(|need| need == basic || parts.contains(need))
     };
-    let needed = includes.into_iter().filter(is_needed);
-    needed.map(|(basic, _)| basic).collect()
+    includes.into_iter().filter(is_needed).map(|(basic, _)| basic).collect()
 }

@@ -44,8 +44,8 @@ impl Record {
 /// Adds a run of a part.
 pub(crate) fn add(part: &str, entry: &Entry<'_>) -> Done {
     let path = path();
-    let result = entry.seconds.map(|seconds| seconds.to_string());
-    let result = result.unwrap_or_else(|| "failed".to_owned());
+    let result =
+        entry.seconds.map(|seconds| seconds.to_string()).unwrap_or_else(|| "failed".to_owned());
     let line = format!("{} {part} {result}\n", entry.commit);
     let file = File::options().create(true).append(true).open(&path);
     file.and_then(|mut file| file.write_all(line.as_bytes())).map_err(TaskError::file(&path))

@@ -58,7 +58,7 @@ pub(crate) fn check(names: &[String]) -> Done<Outcome> {
     let scratch = std::env::temp_dir().join(format!("skiff-release-{}", std::process::id()));
     fs::create_dir(&scratch).map_err(TaskError::file(&scratch))?;
     let run_step = |(name, step): ReleaseCheck| (name, timed(name, || step(&scratch)));
-    let outcomes = Vec::from_iter(steps.into_iter().map(run_step));
+    let outcomes: Vec<_> = steps.into_iter().map(run_step).collect();
     let removed = fs::remove_dir_all(&scratch).map_err(TaskError::file(&scratch));
     let mut failed = Vec::new();
     let mut overall = Outcome::Passed;
@@ -220,10 +220,7 @@ fn packages(scratch: &Path, architecture: Architecture) -> Done<PathBuf> {
 
 /// The binary that the environment names, or else the one that is shipped.
 fn binary(architecture: Architecture) -> Done<PathBuf> {
-    let variable = match architecture.is_native() {
-        true => "SKIFF_BIN",
-        false => "SKIFF_ARM64_BIN",
-    };
+    let variable = if architecture.is_native() { "SKIFF_BIN" } else { "SKIFF_ARM64_BIN" };
     let Some(given) = std::env::var_os(variable).map(PathBuf::from) else {
         return dist::build(architecture);
     };

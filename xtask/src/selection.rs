@@ -90,7 +90,9 @@ pub(crate) fn parse(args: &[String]) -> Done<Request> {
         Scope::All
     };
     let mut excluded = Vec::new();
-    excluded.extend((!is_full).then(|| FULL.to_owned()));
+    if !is_full {
+        excluded.push(FULL.to_owned());
+    }
     excluded.extend(is_unit.then(with_prerequisites));
     Ok(Request::Tests(Selection {
         scope,
@@ -151,8 +153,7 @@ fn take_values(args: &mut Vec<String>, flag: &str) -> Done<Vec<String>> {
 
 /// The arguments that may be filters by name.
 fn names(args: &[String]) -> impl Iterator<Item = &str> {
-    let words = args.iter().map(String::as_str);
-    words.filter(|word| !word.starts_with('-'))
+    args.iter().map(String::as_str).filter(|word| !word.starts_with('-'))
 }
 
 fn names_only_suites(args: &[String]) -> bool {

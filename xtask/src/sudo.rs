@@ -120,8 +120,7 @@ fn is_kept(name: &str) -> bool {
 }
 
 fn path() -> OsString {
-    let unpacked = ON_PATH.map(counterparts::programs);
-    let directories = unpacked.into_iter().chain(tools::search_path());
+    let directories = ON_PATH.map(counterparts::programs).into_iter().chain(tools::search_path());
     std::env::join_paths(directories).unwrap_or_default()
 }
 
@@ -146,8 +145,8 @@ pub(crate) fn run(plain: &Command) -> Done {
     }
     let in_checkout = ["docs", "tests", "target/nextest"].map(|name| shell::root().join(name));
     let in_target = ["soak", "tmp"].map(|name| shell::target_dir().join(name));
-    let written = in_checkout.into_iter().chain(in_target);
-    let written: Vec<PathBuf> = written.filter(|path| path.exists()).collect();
+    let written: Vec<PathBuf> =
+        in_checkout.into_iter().chain(in_target).filter(|path| path.exists()).collect();
     let mut chown = command("chown", ["-Rh", "--from=0", user()]);
     outcome.and(shell::read(&mut as_root(chown.args(written))).map(drop))
 }

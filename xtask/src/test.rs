@@ -135,13 +135,17 @@ fn announce(skipped: &Skipped) -> Done {
 
 /// Lists the skipped suites, grouped by their cause.
 fn report(skipped: &Skipped) -> String {
-    let mut causes = Vec::from_iter(skipped.values());
+    let mut causes: Vec<_> = skipped.values().collect();
     causes.sort();
     causes.dedup();
     let mut text = format!("WARNING: {} suites cannot run here.", skipped.len());
     for cause in causes {
-        let suites = skipped.iter().filter(|(_, why)| *why == cause);
-        let suites = Vec::from_iter(suites.map(|(suite, _)| *suite)).join(", ");
+        let suites = skipped
+            .iter()
+            .filter(|(_, why)| *why == cause)
+            .map(|(suite, _)| *suite)
+            .collect::<Vec<_>>()
+            .join(", ");
         write!(text, "\n- {cause}\n  skipped: {suites}").unwrap_or_default();
     }
     text

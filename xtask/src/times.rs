@@ -29,7 +29,7 @@ pub(crate) fn print_slowest(report: &Path) {
 
 fn slowest_first(xml: &str) -> Vec<Timed<'_>> {
     // A test's output cannot contain this text, because `<` is escaped there.
-    let mut tests = Vec::from_iter(xml.split("<testcase").skip(1).filter_map(parse));
+    let mut tests: Vec<_> = xml.split("<testcase").skip(1).filter_map(parse).collect();
     tests.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     tests
 }
@@ -55,7 +55,7 @@ mod tests {
             <testcase classname="two" name="b::slow" time="10.25"><failure>time="70"</failure></testcase>
             <testcase name="cut off"#;
         let found = slowest_first(xml);
-        let found = Vec::from_iter(found.iter().map(|one| (one.seconds, one.binary, one.name)));
+        let found: Vec<_> = found.iter().map(|one| (one.seconds, one.binary, one.name)).collect();
         assert_eq!(found, [(10.25, "two", "b::slow"), (9.5, "one", "a::quick")]);
     }
 }

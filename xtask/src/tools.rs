@@ -271,8 +271,7 @@ pub(crate) fn on_path(program: &str) -> bool {
 
 /// The path of a program on the [`search_path`].
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
-    let mut paths = search_path().into_iter().map(|dir| dir.join(program));
-    paths.find(|path| path.is_file())
+    search_path().into_iter().map(|dir| dir.join(program)).find(|path| path.is_file())
 }
 
 /// `PATH`, and the sbin directories, which only root's has.

@@ -90,7 +90,7 @@ fn the_deciding_core_has_no_runtime_and_no_io() {
 fn the_client_has_no_crate_of_the_server_or_of_a_node() {
     let banned = "control-plane store node-agent network gateway replication repository sim";
     let command = "tree --package skiff --no-default-features --edges normal --prefix none";
-    let tree = cargo(&Vec::from_iter(command.split(' ')));
+    let tree = cargo(&command.split(' ').collect::<Vec<_>>());
     let ours = tree.lines().filter_map(|line| line.split(' ').next()?.strip_prefix("skiff-"));
     let found = ours.filter(|name| banned.split(' ').any(|one| one == *name));
     assert_none(found.map(str::to_owned));
@@ -307,8 +307,9 @@ fn xtask_knows_every_suite() {
     let unknown = [("", folder.clone()), ("full::", folder.join("full"))]
         .into_iter()
         .flat_map(|(prefix, folder)| {
-            let files = files_below(&folder, "rs").into_iter();
-            let suites = files.filter(move |path| path.parent() == Some(&folder));
+            let suites = files_below(&folder, "rs")
+                .into_iter()
+                .filter(move |path| path.parent() == Some(&folder));
             suites.filter_map(move |path| Some(format!("{prefix}{}", path.file_stem()?.to_str()?)))
         })
         .filter(|name| !["main", "full"].contains(&name.as_str()))
@@ -374,10 +375,7 @@ fn files_below(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).expect("a folder of this repository");
     let mut found: Vec<PathBuf> = entries
         .map(|entry| entry.expect("an entry of a folder").path())
-        .flat_map(|path| match path.is_dir() {
-            true => files_below(&path, extension),
-            false => vec![path],
-        })
+        .flat_map(|path| if path.is_dir() { files_below(&path, extension) } else { vec![path] })
         .filter(|path| path.extension().is_some_and(|found| found == extension))
         .collect();
     found.sort();

@@ -105,10 +105,10 @@ pub(crate) async fn run(connection: &Connection, command: &ComposeCommand) -> Re
             Box::pin(down::run(connect(&args.project)?, &name, args)).await
         }
     };
-    result.map_err(|error| match error {
-        CliError::Exited(code) => CliError::ExitedQuietly(code),
-        other => other,
-    })
+    if let Err(CliError::Exited(code)) = result {
+        return Err(CliError::ExitedQuietly(code));
+    }
+    result
 }
 
 /// The namespace that a project's files name. A command that needs those files reports what is wrong with them.
@@ -155,7 +155,10 @@ fn files_of(conversion: &Conversion) -> Vec<(&str, String)> {
         texts.collect::<Vec<_>>().join("---\n")
     };
     let shared = (!conversion.shared.is_empty()).then(|| (SHARED, text(&conversion.shared)));
-    let units = conversion.steps.iter().map(|step| &step.unit);
-    let units = units.map(|unit| (unit.name.as_str(), text(&unit.objects)));
+    let units = conversion
+        .steps
+        .iter()
+        .map(|step| &step.unit)
+        .map(|unit| (unit.name.as_str(), text(&unit.objects)));
     shared.into_iter().chain(units).collect()
 }

@@ -49,10 +49,7 @@ const CLUSTER_WIDE: [&str; 10] = [
 
 /// Runs `skiff node add`.
 pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), CliError> {
-    let role = match args.server_role {
-        true => Role::Server,
-        false => Role::Agent,
-    };
+    let role = if args.server_role { Role::Server } else { Role::Agent };
     let binary = binary::choose(args).await?;
     let wanted = json!({"usage": role.to_string(), "ttlSeconds": TIMEOUT.as_secs(),
         "description": format!("skiff node add {}", args.destination)});
@@ -268,13 +265,14 @@ fn ssh_failure(args: &AddNodeArgs) -> CliError {
 
 fn ssh_advice(args: &AddNodeArgs, is_under_sudo: bool) -> String {
     let (options, destination) = login(args);
-    let mut words = Vec::from_iter(is_under_sudo.then(|| "sudo".to_owned()));
+    let mut words: Vec<_> = is_under_sudo.then(|| "sudo".to_owned()).into_iter().collect();
     words.push("ssh".to_owned());
     words.extend(options.iter().map(|word| quote(&word.to_string_lossy())));
     words.push(quote(&destination));
-    let key = match is_under_sudo {
-        true => "Under sudo, ssh has root's keys and settings, and not your agent; name your key",
-        false => "Name a key",
+    let key = if is_under_sudo {
+        "Under sudo, ssh has root's keys and settings, and not your agent; name your key"
+    } else {
+        "Name a key"
     };
     format!(
         "the SSH connection failed; check that `{}` works. {key} with -i FILE, and a port as in USER@HOST:2222",

@@ -81,8 +81,12 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     let is_shown =
         |ingress: &IngressRef| !cluster.namespace_named || *ingress.namespace == *cluster.namespace;
     let (table, notes) = route::build(ingresses, classes);
-    let routes = table.routes.iter().filter(|route| is_shown(&route.ingress));
-    let mut routes = Vec::from_iter(routes.map(|route| shown(route, &inputs.catalog)));
+    let mut routes: Vec<_> = table
+        .routes
+        .iter()
+        .filter(|route| is_shown(&route.ingress))
+        .map(|route| shown(route, &inputs.catalog))
+        .collect();
     if !routes.is_empty() && status::is_absent(cluster).await {
         print::warning(status::ABSENT);
         let troubles = routes.iter_mut().filter_map(|route| route.get_mut("trouble"));

@@ -53,9 +53,12 @@ impl Settings {
                 continue;
             }
             let raw = matches.get_raw(id).into_iter().flatten();
-            let values = raw.map(|value| match value.is_empty() && is_switch(arg) {
-                true => ON.to_owned(),
-                false => value.to_string_lossy().into_owned(),
+            let values = raw.map(|value| {
+                if value.is_empty() && is_switch(arg) {
+                    ON.to_owned()
+                } else {
+                    value.to_string_lossy().into_owned()
+                }
             });
             settings.0.insert(key.to_owned(), values.collect());
         }

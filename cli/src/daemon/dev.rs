@@ -64,9 +64,10 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
         failed = Box::pin(work) => failed,
         ended = first_node_failure(&mut nodes) => ended,
     };
-    print::note(match args.keep {
-        true => "\nStopping; the containers keep running.",
-        false => "\nStopping, and removing the cluster's containers and network setup.",
+    print::note(if args.keep {
+        "\nStopping; the containers keep running."
+    } else {
+        "\nStopping, and removing the cluster's containers and network setup."
     });
     let end = async {
         if let Some(gateway) = gateway {
@@ -75,10 +76,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
         stop.cancel();
         while nodes.join_next().await.is_some() {}
         server.stop().await;
-        match args.keep {
-            true => Ok(()),
-            false => cleanup::remove_own(&data_dir, &args.docker_host).await,
-        }
+        if args.keep { Ok(()) } else { cleanup::remove_own(&data_dir, &args.docker_host).await }
     };
     let removed = tokio::select! {
         removed = Box::pin(end) => removed,
@@ -154,10 +152,7 @@ fn start_nodes(
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     // Docker handles about two concurrent starts per CPU in total, so split that among the nodes.
     let starts_max = (2 * processors / usize::from(args.nodes)).max(1);
-    let cleanup = match args.keep {
-        true => agent::ExitCleanup::Keep,
-        false => agent::ExitCleanup::Remove,
-    };
+    let cleanup = if args.keep { agent::ExitCleanup::Keep } else { agent::ExitCleanup::Remove };
     let mut nodes = JoinSet::new();
     for number in 1..=args.nodes {
         let name = node_name(number);
@@ -231,9 +226,10 @@ fn print_banner(server: &Server, args: &DevArgs) -> Result<(), CliError> {
         }
         None | Some(_) => String::new(),
     };
-    let end = match args.keep {
-        true => "stops the server; the containers keep running",
-        false => "stops it and removes the containers",
+    let end = if args.keep {
+        "stops the server; the containers keep running"
+    } else {
+        "stops it and removes the containers"
     };
     print::text(&format!(
         "Skiff is running at {} with {nodes}.\n{moved}\n  export KUBECONFIG={kubeconfig}\n  \

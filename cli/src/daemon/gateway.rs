@@ -39,8 +39,7 @@ pub(crate) fn pick_free_ports(wanted: Listen) -> Listen {
     }
     let find = |usual: SocketAddr, first: u16| {
         let later = (first..first + TRIES).map(|port| SocketAddr::new(usual.ip(), port));
-        let mut candidates = [usual].into_iter().chain(later);
-        candidates.find(is_free).unwrap_or(usual)
+        [usual].into_iter().chain(later).find(is_free).unwrap_or(usual)
     };
     Listen {
         adds_ipv6: true,
@@ -119,7 +118,7 @@ impl GatewayHandle {
 /// routes to them.
 async fn warn_if_no_node(mut catalog: watch::Receiver<Arc<Catalog>>) {
     let addresses = match catalog.wait_for(|catalog| has_nodes(catalog)).await {
-        Ok(catalog) => Vec::from_iter(catalog.nodes().filter_map(|node| node.address)),
+        Ok(catalog) => catalog.nodes().filter_map(|node| node.address).collect::<Vec<_>>(),
         Err(_) => return,
     };
     if !addresses.into_iter().any(is_own) {

@@ -12,10 +12,10 @@ pub(crate) async fn taken(data_dir: &Path, docker_host: Option<&str>) -> Vec<Ran
     if data_dir.join("db").exists() {
         return Vec::new();
     }
-    let used = ranges::used(docker_host).await.into_iter();
-    let used = used.filter_map(|range| match range.address {
-        IpAddr::V4(first) => Some(Range::new(first, range.prefix)),
-        IpAddr::V6(_) => None,
-    });
+    let used =
+        ranges::used(docker_host).await.into_iter().filter_map(|range| match range.address {
+            IpAddr::V4(first) => Some(Range::new(first, range.prefix)),
+            IpAddr::V6(_) => None,
+        });
     used.collect()
 }

@@ -24,10 +24,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     keep_sockets(&args, gateway.as_ref());
     let listen = args.listen();
     // A joining server uses the cluster's existing IP ranges.
-    let taken = match args.join.is_empty() {
-        true => ranges::taken(&args.data_dir, None).await,
-        false => Vec::new(),
-    };
+    let taken =
+        if args.join.is_empty() { ranges::taken(&args.data_dir, None).await } else { Vec::new() };
     let ballast = skiff_util::ballast::maintain(args.data_dir.clone());
     let mut config = ServerConfig {
         listen_v6: args.listen_v6(),
@@ -102,12 +100,11 @@ fn banner(server: &Server) -> String {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         path.display().to_string()
     };
-    let created = match server.created_cluster {
-        true => {
-            "This server created a NEW cluster. To join an existing one instead, stop it, move its data \
+    let created = if server.created_cluster {
+        "This server created a NEW cluster. To join an existing one instead, stop it, move its data \
                  directory away, and start it with --join and a token.\n"
-        }
-        false => "",
+    } else {
+        ""
     };
     format!(
         "The API is at {}\n  agent join token:  {}\n  server join token: {}\n{created}To use skiff and \

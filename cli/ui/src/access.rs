@@ -44,7 +44,7 @@ impl Access {
         if link.get("kind") == Kind::Namespace.info().plural {
             namespaces.insert(link.get("name"));
         }
-        let rules = Vec::from_iter(namespaces.into_iter().map(|name| rules_in(api, name)));
+        let rules: Vec<_> = namespaces.into_iter().map(|name| rules_in(api, name)).collect();
         let (who, rules, discovered) = tokio::try_join!(
             review(api, "/apis/authentication.k8s.io/v1/selfsubjectreviews", json!({})),
             try_join_all(rules),

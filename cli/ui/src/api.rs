@@ -53,12 +53,13 @@ pub(crate) fn pods_of(key: &Key, object: &Workload) -> Option<ListOptions> {
     let selector = match key.kind {
         Kind::Pod => return Some(ListOptions::field(format!("metadata.name={}", key.name))),
         Kind::Node => return Some(ListOptions::field(format!("spec.nodeName={}", key.name))),
-        Kind::Service | Kind::ReplicationController => Vec::from_iter(
+        Kind::Service | Kind::ReplicationController => {
             Labels::from_json(Some(object.spec().selector()))
                 .iter()
-                .map(|(key, value)| format!("{key}={value}")),
-        )
-        .join(","),
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect::<Vec<_>>()
+                .join(",")
+        }
         Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet | Kind::ReplicaSet | Kind::Job => {
             LabelSelector::from_json(object.pointer("/spec/selector")?).ok()?.to_string()
         }
@@ -127,9 +128,8 @@ impl Api {
 
     /// The objects among these that exist, and that the user may read.
     pub(crate) async fn objects(&self, keys: &[Key]) -> Fetched<Vec<(Key, Value)>> {
-        let reads = Vec::from_iter(
-            keys.iter().map(|key| self.optional(Request::get(object_path(key, None)))),
-        );
+        let reads: Vec<_> =
+            keys.iter().map(|key| self.optional(Request::get(object_path(key, None)))).collect();
         let found = keys.iter().cloned().zip(try_join_all(reads).await?);
         Ok(found.filter_map(|(key, object)| Some((key, object?))).collect())
     }
@@ -138,7 +138,7 @@ impl Api {
     pub(crate) async fn pods(&self, owners: &[(Key, Value)]) -> Fetched<Vec<Value>> {
         let mut pods = Vec::new();
         for (key, object) in owners {
-            let mut selectors = Vec::from_iter(pods_of(key, Workload::of(object)));
+            let mut selectors: Vec<_> = pods_of(key, Workload::of(object)).into_iter().collect();
             if key.kind == Kind::CronJob {
                 let jobs = self.jobs(key, object).await?;
                 let newest = jobs.iter().take(RUNS_MAX);

@@ -38,9 +38,10 @@ impl Link {
     }
 
     pub(crate) fn with_kind(&self, kind: Kind) -> Self {
-        match kind.is_custom() {
-            true => self.with("kind", &kind.info().qualified()),
-            false => self.with("kind", kind.info().plural),
+        if kind.is_custom() {
+            self.with("kind", &kind.info().qualified())
+        } else {
+            self.with("kind", kind.info().plural)
         }
     }
 

@@ -95,8 +95,12 @@ pub(crate) async fn render(view: View<'_>, cluster: &str) -> Fetched<Markup> {
         other => other?,
     };
     let namespaces = namespaces?;
-    let names = namespaces.iter().map(json::name).chain(link.namespace());
-    let names = BTreeSet::from_iter(names.chain([api.client.namespace()]));
+    let names: BTreeSet<_> = namespaces
+        .iter()
+        .map(json::name)
+        .chain(link.namespace())
+        .chain([api.client.namespace()])
+        .collect();
     let sees_all =
         link.namespace().is_none() || access.may("list", &Key::new(Kind::Pod, "", ""), "");
     Ok(html! {

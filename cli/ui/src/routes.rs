@@ -140,7 +140,9 @@ async fn render(app: &App, link: &Link, known: &mut Option<(Instant, Access)>) -
 /// Sends a page, and then again whenever it has changed. An empty message confirms that it is current.
 async fn page(State(app): Shared, target: String) -> Response {
     let mut link = Link::parse(&target);
-    if let Some(home) = app.home.as_ref().filter(|_| link.get("ns").is_empty()) {
+    if let Some(home) = app.home.as_ref()
+        && link.get("ns").is_empty()
+    {
         link = link.with("ns", home);
     }
     produced(|browser| async move {

@@ -158,11 +158,11 @@ fn screen(screen: &Screen) -> Markup {
     };
     html! {
         @for row in 0..rows.get() {
-            @let cells = Vec::from_iter((0..columns.get()).filter_map(|column| {
+            @let cells = (0..columns.get()).filter_map(|column| {
                 let cell = screen.cell(row, column).filter(|cell| !cell.is_wide_continuation())?;
                 let style = (basic(cell.fgcolor()), basic(cell.bgcolor()), cell.bold(), cell.inverse() != (cursor == Some((row, column))));
                 Some((style, if cell.has_contents() { cell.contents() } else { " " }))
-            }));
+            }).collect::<Vec<_>>();
             div {
                 @for run in cells.chunk_by(|one, other| one.0 == other.0) {
                     @let (text, back, is_bold, is_inverse) = run.first().map(|cell| cell.0).unwrap_or_default();

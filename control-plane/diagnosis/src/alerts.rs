@@ -200,18 +200,20 @@ impl Ledger {
             };
             groups.entry((transition, entry.cause)).or_default().push((due, entry));
         }
-        let due = groups.into_iter().filter_map(|((transition, cause), entries)| {
-            let first = entries.iter().map(|(due, _)| *due).min()?;
-            let awaits_more =
-                |(due, _): &(Millis, &Entry)| now < *due && *due <= first.after(GROUP_WAIT);
-            if entries.iter().any(awaits_more) {
-                return None;
-            }
-            let ready = entries.iter().filter(|(due, _)| *due <= now);
-            let alerts = ready.map(|(_, entry)| entry.alert(&current)).collect();
-            Some(Notification { transition, cause, alerts })
-        });
-        let due: Vec<Notification> = due.collect();
+        let due: Vec<Notification> = groups
+            .into_iter()
+            .filter_map(|((transition, cause), entries)| {
+                let first = entries.iter().map(|(due, _)| *due).min()?;
+                let awaits_more =
+                    |(due, _): &(Millis, &Entry)| now < *due && *due <= first.after(GROUP_WAIT);
+                if entries.iter().any(awaits_more) {
+                    return None;
+                }
+                let ready = entries.iter().filter(|(due, _)| *due <= now);
+                let alerts = ready.map(|(_, entry)| entry.alert(&current)).collect();
+                Some(Notification { transition, cause, alerts })
+            })
+            .collect();
         for entry in &mut self.entries {
             entry.was_due |= due.iter().any(|one| entry.is_in(one));
         }
@@ -354,7 +356,8 @@ mod tests {
             let mut ledger = Ledger::default();
             let mut sent = Vec::new();
             for second in 0..600 {
-                let findings = Vec::from_iter(is_down(second).then(|| problem("a", "")));
+                let findings: Vec<_> =
+                    is_down(second).then(|| problem("a", "")).into_iter().collect();
                 for due in ledger.advance(&findings, Duration::from_secs(60), Millis(second * 1000))
                 {
                     ledger.delivered(&due);

@@ -95,7 +95,7 @@ pub fn list(
             templates: Vec::new(),
             users: BTreeMap::new(),
         };
-        let workloads = Vec::from_iter(group.workloads().take(room + 1));
+        let workloads: Vec<_> = group.workloads().take(room + 1).collect();
         all.is_cut |= workloads.len() > room;
         for workload in workloads.into_iter().take(room) {
             group.add_workload(workload);
@@ -212,9 +212,10 @@ impl<'a> Grouping<'a> {
             application.version =
                 workload.meta().labels.get("app.kubernetes.io/version").map(Into::into);
         }
-        let volumes = template.spec().volumes().iter();
-        let claims = volumes
-            .map(|one| (Kind::PersistentVolumeClaim, one.persistent_volume_claim().claim_name()));
+        let claims =
+            template.spec().volumes().iter().map(|one| {
+                (Kind::PersistentVolumeClaim, one.persistent_volume_claim().claim_name())
+            });
         let configs = config_references(template).into_iter();
         for (kind, name) in
             claims.chain(configs.map(|(kind, pointer)| (kind, text(template, &pointer))))

@@ -64,7 +64,7 @@ impl Edit {
         Self {
             key: object.key().clone(),
             value: object.to_value(),
-            operations: Vec::from_iter((generation > 0).then_some(guard)),
+            operations: (generation > 0).then_some(guard).into_iter().collect(),
             steps: Vec::new(),
         }
     }

@@ -74,9 +74,10 @@ impl Reader<'_> {
         let mut all = BTreeMap::new();
         for (field, is_encoded) in [("/data", key.kind == Kind::Secret), ("/binaryData", true)] {
             for (name, value) in entries(&object, field) {
-                let bytes = match is_encoded {
-                    true => STANDARD.decode(text(value, "")).unwrap_or_default(),
-                    false => text(value, "").into(),
+                let bytes = if is_encoded {
+                    STANDARD.decode(text(value, "")).unwrap_or_default()
+                } else {
+                    text(value, "").into()
                 };
                 all.insert(name.to_owned(), bytes);
             }
@@ -162,13 +163,10 @@ impl Environment {
 
     /// A path as the container resolves it.
     pub(crate) fn absolute(&self, path: &str) -> String {
-        match path.starts_with('/') {
-            true => path.to_owned(),
-            false => format!(
-                "{}/{}",
-                self.working_dir.trim_end_matches('/'),
-                path.trim_start_matches("./")
-            ),
+        if path.starts_with('/') {
+            path.to_owned()
+        } else {
+            format!("{}/{}", self.working_dir.trim_end_matches('/'), path.trim_start_matches("./"))
         }
     }
 
@@ -195,13 +193,16 @@ impl Environment {
         let Some(facts) = &self.started_with else {
             return Vec::new();
         };
-        let variables = self.variables.values().filter(|one| {
-            one.value.as_ref().is_some_and(|value| facts.env.get(&one.name) != Some(value))
-        });
-        let variables = variables.filter_map(|one| match &one.origin {
-            Origin::Entry(key, entry) => Some((key, entry.as_str())),
-            Origin::Pod(_) => None,
-        });
+        let variables = self
+            .variables
+            .values()
+            .filter(|one| {
+                one.value.as_ref().is_some_and(|value| facts.env.get(&one.name) != Some(value))
+            })
+            .filter_map(|one| match &one.origin {
+                Origin::Entry(key, entry) => Some((key, entry.as_str())),
+                Origin::Pod(_) => None,
+            });
         let files = self.files().filter(|(_, file)| {
             facts
                 .sub_paths

@@ -116,7 +116,7 @@ fn from_text(line: &str) -> Message {
     let weight = weigh(line);
     // Ruby's message follows the place where it was raised.
     let after_place = line.split_once(":in ").and_then(|(_, rest)| rest.split_once("': "));
-    let message = after_place.filter(|_| weight == Weight::Exception);
+    let message = if weight == Weight::Exception { after_place } else { None };
     let text = message.map_or(line, |(_, text)| text).trim().to_owned();
     Message { text, weight }
 }
@@ -127,8 +127,9 @@ fn is_request(line: &str) -> bool {
 }
 
 fn weigh(line: &str) -> Weight {
-    let words = line.split(|one: char| !one.is_ascii_alphanumeric());
-    let mut words = words.filter(|word| word.starts_with(char::is_alphabetic));
+    let mut words = line
+        .split(|one: char| !one.is_ascii_alphanumeric())
+        .filter(|word| word.starts_with(char::is_alphabetic));
     let own = words.by_ref().take(LEVEL_WORDS).find_map(level);
     match own {
         _ if is_exception(line) => Weight::Exception,
@@ -148,7 +149,7 @@ fn weigh(line: &str) -> Weight {
 
 /// A record's fields as text, its message first. Of a stack trace, only the error remains.
 fn render(fields: &Map<String, Value>) -> String {
-    let mut all = Vec::from_iter(fields);
+    let mut all: Vec<_> = fields.into_iter().collect();
     all.retain(|(name, _)| {
         !LEVEL_FIELDS.contains(&name.as_str()) && !is_one_of(name, ROUTINE_FIELDS)
     });
@@ -166,7 +167,7 @@ fn render(fields: &Map<String, Value>) -> String {
         let is_message = is_one_of(name, "msg message event");
         Some(if is_message { text } else { format!("{name}={text}") })
     });
-    Vec::from_iter(parts).join(" ")
+    parts.into_iter().collect::<Vec<_>>().join(" ")
 }
 
 fn from_json(line: &str) -> Option<Message> {
@@ -215,7 +216,9 @@ impl Messages {
                 None => (is_indented || (message.weight <= Weight::Worded && !is_stamped))
                     .then_some(line.trim()),
             };
-            if let Some((last, rest)) = all.last_mut().zip(rest).filter(|_| continuable > 0) {
+            if let Some((last, rest)) = all.last_mut().zip(rest)
+                && continuable > 0
+            {
                 last.text.extend([" | ", rest]);
                 continuable -= 1;
             } else {
@@ -228,7 +231,7 @@ impl Messages {
 
     /// Drops the errors that a working pod prints too, unless no other one is left.
     pub(crate) fn without(mut self, working: &Self) -> Self {
-        let known = BTreeSet::from_iter(working.0.iter().map(shape));
+        let known: BTreeSet<_> = working.0.iter().map(shape).collect();
         let is_new = |one: &Message| !known.contains(&shape(one));
         if self.0.iter().any(|one| one.weight >= Weight::Worded && is_new(one)) {
             self.0.retain(is_new);
@@ -238,8 +241,8 @@ impl Messages {
 
     /// Keeps only what repeats up to the end. A program that lives on has got past any other error.
     pub(crate) fn persistent(mut self) -> Self {
-        let shapes = Vec::from_iter(self.0.iter().map(shape));
-        let latest = Vec::from_iter(shapes.iter().rev().take(GAP_MAX + 1));
+        let shapes: Vec<_> = self.0.iter().map(shape).collect();
+        let latest: Vec<_> = shapes.iter().rev().take(GAP_MAX + 1).collect();
         for (message, own) in self.0.iter_mut().zip(&shapes) {
             if !latest.contains(&own) || shapes.iter().filter(|other| *other == own).count() < 2 {
                 message.weight = Weight::Quiet;
@@ -252,8 +255,7 @@ impl Messages {
     fn last_errors(&self) -> Vec<&Message> {
         let is_sure = self.0.iter().any(|one| one.weight >= Weight::Level);
         let least = if is_sure { Weight::Worded } else { Weight::Warning };
-        let numbered = self.0.iter().rev().enumerate();
-        let errors = numbered.filter(|(_, one)| one.weight >= least);
+        let errors = self.0.iter().rev().enumerate().filter(|(_, one)| one.weight >= least);
         let mut found = Vec::new();
         let mut shapes = BTreeSet::new();
         let mut previous = None;
@@ -282,8 +284,7 @@ impl Messages {
         let is_other = |one: &&Message| !std::ptr::eq(*one, main);
         let newest = errors.first().copied().filter(is_other);
         let second = newest.or(errors.last().copied().filter(is_other));
-        let both = [main].into_iter().chain(second);
-        both.map(|one| one_line(&one.text, QUOTED_MAX)).collect()
+        [main].into_iter().chain(second).map(|one| one_line(&one.text, QUOTED_MAX)).collect()
     }
 
     /// The last message that is not a request.

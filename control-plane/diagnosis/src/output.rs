@@ -67,7 +67,7 @@ pub(crate) struct Output {
 
 impl Output {
     pub(crate) fn read(log: &str) -> Self {
-        let lines = Vec::from_iter(log.lines());
+        let lines: Vec<_> = log.lines().collect();
         let shown = lines.iter().skip(lines.len().saturating_sub(SHOWN_LINES));
         Self::of(shown.map(ToString::to_string).collect(), Messages::read(log))
     }
@@ -110,8 +110,7 @@ impl Output {
             let begins_word = |(start, _): (usize, &str)| {
                 line.get(..start).is_some_and(|before| !before.ends_with(char::is_alphanumeric))
             };
-            let mut phrases = complaint.phrases().split('|');
-            phrases.any(|phrase| line.match_indices(phrase).any(begins_word))
+            complaint.phrases().split('|').any(|phrase| line.match_indices(phrase).any(begins_word))
         })
     }
 

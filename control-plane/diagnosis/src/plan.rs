@@ -205,8 +205,11 @@ pub(crate) fn forecast_state(
     scenario: &Scenario,
     limits: Limits<'_>,
 ) -> (Plan, State) {
-    let lost_quorum = outages::lost_quorum(&outages::remaining(context, scenario))
-        .filter(|_| !scenario.without_nodes.is_empty());
+    let lost_quorum = if scenario.without_nodes.is_empty() {
+        None
+    } else {
+        outages::lost_quorum(&outages::remaining(context, scenario))
+    };
     let mut run = Simulation::new(fork, scenario, limits.clone(), context.observer);
     run.has_quorum = lost_quorum.is_none();
     let has_ended = run.run(&fork.changes).is_some();

@@ -109,9 +109,10 @@ impl Repair {
     /// What it does, and how far it has been tested.
     #[must_use]
     pub fn headline(&self) -> String {
-        let extent = match self.tested {
-            true => "Tested on a copy of the cluster.",
-            false => "Untested: the result depends on the program.",
+        let extent = if self.tested {
+            "Tested on a copy of the cluster."
+        } else {
+            "Untested: the result depends on the program."
         };
         format!("{} {extent}", self.summary)
     }

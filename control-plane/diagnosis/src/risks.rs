@@ -156,7 +156,7 @@ fn holders(state: &State, claim: &Object) -> Vec<String> {
     }
     let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
     let managed = stored.filter(|one| contents::is_managed(PersistentVolume::of(one)));
-    Vec::from_iter(managed.as_ref().and_then(volume::node).map(str::to_owned))
+    managed.as_ref().and_then(volume::node).map(str::to_owned).into_iter().collect()
 }
 
 impl Subject<'_> {
@@ -186,8 +186,12 @@ impl Subject<'_> {
                 .map_or(Data::Lost, |at| Data::Backup { seconds: context.now.since(at).as_secs() })
         };
         let paths = self.workloads.iter().copied().flat_map(precautions::unsaved_paths);
-        let all = self.claims.iter().map(of_claim).chain(paths.map(|_| Data::Unknown));
-        all.max().unwrap_or(Data::None)
+        self.claims
+            .iter()
+            .map(of_claim)
+            .chain(paths.map(|_| Data::Unknown))
+            .max()
+            .unwrap_or(Data::None)
     }
 
     /// The worst downtime in a forecast, and what has it.
@@ -197,15 +201,17 @@ impl Subject<'_> {
         let serves =
             |one: &Reference| members.contains(one) && !["Job", "CronJob"].contains(&&*one.kind);
         let own = plan.availability.iter().filter(|one| serves(&one.workload));
-        let mut all =
-            Vec::from_iter(own.filter(|one| one.before > 0 && one.lowest == 0).map(|one| {
+        let mut all: Vec<_> = own
+            .filter(|one| one.before > 0 && one.lowest == 0)
+            .map(|one| {
                 let downtime = match (one.after, plan.settled) {
                     (1.., _) => Downtime::Failover { seconds: one.down_seconds },
                     (_, true) => Downtime::UntilRepaired,
                     (_, false) => Downtime::Unknown,
                 };
                 (downtime, one.workload.name.clone())
-            }));
+            })
+            .collect();
         // Nothing replaces a pod without a workload.
         let blocked = plan.blocked.iter().map(|one| &one.object);
         let lost = blocked.filter(|one| one.kind == "Pod" && serves(one));
@@ -243,11 +249,15 @@ pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> 
     let state = &context.viewer.state;
     let machines = machines(context);
     let fork = Fork::new(state.clone());
-    let forecasts = Vec::from_iter(machines.iter().take(MACHINES_MAX).map(|name| {
-        let scenario = Scenario { without_nodes: vec![name.clone()], ..Scenario::default() };
-        let has_gateway = !plan::remaining(context, &scenario).gateways.is_empty();
-        (name, plan::forecast(context, &fork, &scenario, limits.clone()), has_gateway)
-    }));
+    let forecasts: Vec<_> = machines
+        .iter()
+        .take(MACHINES_MAX)
+        .map(|name| {
+            let scenario = Scenario { without_nodes: vec![name.clone()], ..Scenario::default() };
+            let has_gateway = !plan::remaining(context, &scenario).gateways.is_empty();
+            (name, plan::forecast(context, &fork, &scenario, limits.clone()), has_gateway)
+        })
+        .collect();
     let points = points::in_namespace(state, "");
     let mut risks = Risks { precautions: missing(context, only), ..Risks::default() };
     for subject in subjects(context, only) {

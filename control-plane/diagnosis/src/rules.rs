@@ -130,8 +130,8 @@ impl<'a> Classifier<'a> {
         subjects: &[T],
         examine: impl Fn(&T) -> Vec<Problem>,
     ) -> Vec<Outcome> {
-        let mut outcomes = Vec::from_iter(subjects.iter().map(|_| Outcome::default()));
-        let mut open = Vec::from_iter(subjects.iter().zip(&mut outcomes));
+        let mut outcomes: Vec<_> = subjects.iter().map(|_| Outcome::default()).collect();
+        let mut open: Vec<_> = subjects.iter().zip(&mut outcomes).collect();
         for round in 0..=ROUNDS_MAX {
             open.retain_mut(|(subject, outcome)| {
                 let problems = examine(subject);

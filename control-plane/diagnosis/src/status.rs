@@ -77,8 +77,11 @@ impl Status {
 /// The namespaces whose pods a user may list; only `only`, if it is given.
 #[must_use]
 pub fn namespaces<'a>(viewer: &'a Viewer, only: Option<&str>) -> Vec<&'a str> {
-    let all = viewer.state.list(Kind::Namespace, None).map(|one| &*one.key().name);
-    all.filter(|name| only.is_none_or(|only| only == *name) && viewer.may_list(Kind::Pod, name))
+    viewer
+        .state
+        .list(Kind::Namespace, None)
+        .map(|one| &*one.key().name)
+        .filter(|name| only.is_none_or(|only| only == *name) && viewer.may_list(Kind::Pod, name))
         .collect()
 }
 
@@ -125,7 +128,7 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
     if is_whole {
         classifier.ask_all_machines();
     }
-    let mut roots = Vec::from_iter(scope.roots(scope.purpose()).into_iter().map(Some));
+    let mut roots: Vec<_> = scope.roots(scope.purpose()).into_iter().map(Some).collect();
     // A drill reports its own result. Its pods may fail, because they have no egress.
     roots.retain(|root| only.is_some() || !root.is_some_and(|key| is_drill(state, &key.namespace)));
     roots.push(None);
@@ -141,10 +144,10 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
     let problems = roots
         .iter()
         .zip(&outcomes)
-        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |one| (*root, one)));
-    let problems = problems.filter(|(_, one)| !one.is_passing());
+        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |one| (*root, one)))
+        .filter(|(_, one)| !one.is_passing());
     let findings = fold(entries(problems.clone()), problems.map(|(_, one)| one));
-    let unchecked = BTreeSet::from_iter(outcomes.into_iter().flat_map(unquoted_notes));
+    let unchecked: BTreeSet<_> = outcomes.into_iter().flat_map(unquoted_notes).collect();
     let unchecked = notes(scope.unchecked().chain(unchecked));
     let healthy = !findings.iter().any(|one| one.finding.is_problem());
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
@@ -198,14 +201,17 @@ pub(crate) fn entries<'a>(
             objects.insert(symptom.object.clone());
         }
     }
-    let mut all = Vec::from_iter(all.into_values().map(|(mut entry, objects)| {
-        match objects.len() {
-            0 | 1 => {}
-            pods @ SAMPLE_MAX.. => entry.finding.evidence += &format!(" ({pods} or more pods)"),
-            pods => entry.finding.evidence += &format!(" ({pods} pods)"),
-        }
-        entry
-    }));
+    let mut all: Vec<_> = all
+        .into_values()
+        .map(|(mut entry, objects)| {
+            match objects.len() {
+                0 | 1 => {}
+                pods @ SAMPLE_MAX.. => entry.finding.evidence += &format!(" ({pods} or more pods)"),
+                pods => entry.finding.evidence += &format!(" ({pods} pods)"),
+            }
+            entry
+        })
+        .collect();
     all.sort_by_key(|one| one.finding.severity);
     all
 }
@@ -228,7 +234,7 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
     // A rollout can be stuck first, and its alert would then seem to recover.
     origins.retain(|own, _| !roots.contains(own) && own.0 != Cause::RolloutStuck);
     let is_effect = |one: &mut Entry| origins.contains_key(&identity(&one.finding));
-    for Entry { finding, .. } in Vec::from_iter(all.extract_if(.., is_effect)) {
+    for Entry { finding, .. } in all.extract_if(.., is_effect).collect::<Vec<_>>() {
         let origin = origins.get(&identity(&finding));
         if let Some(entry) = all.iter_mut().find(|one| Some(&identity(&one.finding)) == origin) {
             entry.finding.severity = entry.finding.severity.min(finding.severity);

@@ -21,7 +21,9 @@ pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
     let mut line: String = kept.map(|one| if is_break(one) { ' ' } else { one }).collect();
     if let Some(next) = rest.next() {
         let last_space = line.rfind(' ').filter(|at| line.len() - at <= WORD_MAX);
-        if let Some(at) = last_space.filter(|_| !next.is_whitespace()) {
+        if let Some(at) = last_space
+            && !next.is_whitespace()
+        {
             line.truncate(at);
         }
         line.push('…');
@@ -56,7 +58,8 @@ pub(crate) fn field_of(pointer: &str) -> String {
 pub(crate) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
     const SHOWN: usize = 6;
     let mut items = items.into_iter();
-    let shown = Vec::from_iter(items.by_ref().take(SHOWN).map(|one| one.to_string())).join(", ");
+    let shown =
+        items.by_ref().take(SHOWN).map(|one| one.to_string()).collect::<Vec<_>>().join(", ");
     match items.count() {
         0 if shown.is_empty() => "none".into(),
         0 => shown,
@@ -76,7 +79,7 @@ pub(crate) fn unescaped(step: &str) -> String {
 
 /// Labels as a selector, such as `app=web,tier=front`.
 pub(crate) fn pairs(labels: &Labels) -> String {
-    Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}={value}"))).join(",")
+    labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
 }
 
 /// Whether two names differ by no more than case, separators or a typing error.
@@ -98,7 +101,7 @@ pub(crate) fn intended<'a>(
     name: &str,
     candidates: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {
-    let mut all = Vec::from_iter(candidates.into_iter().filter(|one| *one != name));
+    let mut all: Vec<_> = candidates.into_iter().filter(|one| *one != name).collect();
     all.sort_unstable();
     all.dedup();
     let extends = |long: &str, short: &str| {

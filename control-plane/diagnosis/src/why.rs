@@ -86,8 +86,11 @@ impl Explanation {
         problems.retain(|one| seen.insert(one.identity()));
         problems.truncate(PROBLEMS_MAX);
         problems.iter_mut().for_each(Problem::finish);
-        let errors = outcome.repeated_errors.into_iter().filter(|_| problems.is_empty());
-        let errors = errors.map(|(what, error)| format!("{what}: {error}"));
+        let errors = outcome
+            .repeated_errors
+            .into_iter()
+            .filter(|_| problems.is_empty())
+            .map(|(what, error)| format!("{what}: {error}"));
         let unchecked = notes(errors.chain(outcome.doubts).chain(outcome.unchecked));
         Self {
             object,
@@ -102,9 +105,10 @@ impl Explanation {
     /// The verdict in a sentence, if there is no problem.
     #[must_use]
     pub fn headline(&self) -> Option<String> {
-        let sentence = match self.unchecked.is_empty() {
-            true => format!("{} is healthy.", self.object),
-            false => format!("No problem found in {}, but parts were not checked.", self.object),
+        let sentence = if self.unchecked.is_empty() {
+            format!("{} is healthy.", self.object)
+        } else {
+            format!("No problem found in {}, but parts were not checked.", self.object)
         };
         self.healthy.then_some(sentence)
     }
@@ -121,9 +125,10 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
     classifier
         .classify(&[key], |key| {
             let own = classifier.examine(key, question.client.as_ref());
-            match own.is_empty() && question.includes_routes && question.client.is_none() {
-                true => classifier.examine_fronts(key),
-                false => own,
+            if own.is_empty() && question.includes_routes && question.client.is_none() {
+                classifier.examine_fronts(key)
+            } else {
+                own
             }
         })
         .pop()
@@ -133,7 +138,7 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
 /// The project whose record of releases has this key.
 fn project_of<'a>(state: &'a State, key: &Key) -> Option<&'a str> {
     let labels = &state.get(key)?.meta().labels;
-    labels.get(release::LABEL).filter(|_| key.kind == Kind::ConfigMap)
+    if key.kind == Kind::ConfigMap { labels.get(release::LABEL) } else { None }
 }
 
 /// The same survey as that of `skiff status`, of a namespace or a project. What is unused on purpose is only mentioned.
@@ -145,8 +150,8 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
     let mut roots = scope.roots(scope.purpose());
     let label = |root: &Key| state.get(root)?.meta().labels.get(release::COMPOSE_PROJECT);
     roots.retain(|root| project.is_none() || label(root) == project);
-    let records =
-        Vec::from_iter(release::records(state, Some(namespace)).map(|(one, _)| one.key().clone()));
+    let records: Vec<_> =
+        release::records(state, Some(namespace)).map(|(one, _)| one.key().clone()).collect();
     roots.extend(
         records
             .iter()

@@ -94,9 +94,8 @@ impl Edit {
     }
 
     fn shown_fields(&self, reveals: bool) -> Vec<FieldChange> {
-        let side = |is_erased, version: &Option<Object>| match is_erased {
-            true => "(erased)".into(),
-            false => version.as_ref().map(|_| "(kept)").into(),
+        let side = |is_erased, version: &Option<Object>| {
+            if is_erased { "(erased)".into() } else { version.as_ref().map(|_| "(kept)").into() }
         };
         match (&self.was, &self.now) {
             (was, now) if self.is_erased() => vec![FieldChange {
@@ -201,11 +200,12 @@ impl Past<'_> {
     fn scan(&self, mut goes_on: impl FnMut(&Entry<'_>) -> bool) -> Option<Horizon> {
         // The files follow the list with a delay. Whoever rewrites them reports a damaged list.
         let erasures = Erasures::of(&self.viewer.state).unwrap_or_default();
-        self.source.scan(self.viewer.state.revision(), &mut |entry| match goes_on(
-            entry.erased(&erasures).as_ref().unwrap_or(entry),
-        ) {
-            true => ControlFlow::Continue(()),
-            false => ControlFlow::Break(()),
+        self.source.scan(self.viewer.state.revision(), &mut |entry| {
+            if goes_on(entry.erased(&erasures).as_ref().unwrap_or(entry)) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })
     }
 

@@ -226,10 +226,7 @@ pub fn headings(of: &Resource) -> Vec<Heading<'_>> {
 pub fn cells(of: &Resource, object: &Value, now: Millis) -> Vec<Value> {
     match of.custom() {
         Some(custom) => custom::cells(custom.version, object, now),
-        None => {
-            let columns = rules(of.kind()).columns.iter();
-            columns.map(|column| column.cell(object, now)).collect()
-        }
+        None => rules(of.kind()).columns.iter().map(|column| column.cell(object, now)).collect(),
     }
 }
 
@@ -238,7 +235,8 @@ pub fn cells(of: &Resource, object: &Value, now: Millis) -> Vec<Value> {
 pub fn selectable(of: &Resource) -> Vec<&str> {
     let own = rules(of.kind()).selectable.iter().copied();
     let custom = of.custom().into_iter();
-    let custom = custom.flat_map(|custom| &custom.version.selectable_fields);
-    let custom = custom.map(|field| field.json_path.trim_start_matches('.'));
+    let custom = custom
+        .flat_map(|custom| &custom.version.selectable_fields)
+        .map(|field| field.json_path.trim_start_matches('.'));
     own.chain(custom).collect()
 }

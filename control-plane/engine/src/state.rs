@@ -262,8 +262,7 @@ fn owners(object: &Object) -> Vec<Uid> {
     let adoptable =
         matches!(object.kind(), Kind::Pod | Kind::ReplicaSet | Kind::ControllerRevision);
     let orphan = (adoptable && meta.controller().is_none()).then(Uid::default);
-    let owners = meta.owners.iter().map(|owner| owner.uid.clone());
-    owners.chain(orphan).collect()
+    meta.owners.iter().map(|owner| owner.uid.clone()).chain(orphan).collect()
 }
 
 fn placement(object: &Object) -> Option<(Arc<str>, Key)> {

@@ -180,7 +180,7 @@ impl Request<'_> {
     fn confine(&self, namespace: &str, value: &mut Value) -> Result<(), Status> {
         if self.of.kind() == Kind::Ingress {
             let warning = clones::confine_ingress(self.state, namespace, Ingress::of_mut(value))?;
-            self.requester.warn(Vec::from_iter(warning));
+            self.requester.warn(warning.into_iter().collect::<Vec<_>>());
         }
         Ok(())
     }

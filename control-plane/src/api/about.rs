@@ -95,19 +95,22 @@ impl Api {
         };
         let (group, plural) = (asked.group(), asked.plural());
         let path = format!("/apis/{group}/v1/{plural}");
-        let what = match asked.is_own() {
-            true => AccessRequest::Path { method: "POST", path: &path },
-            false => AccessRequest::Action(namespace, Action::new("create", group, &plural, None)),
+        let what = if asked.is_own() {
+            AccessRequest::Path { method: "POST", path: &path }
+        } else {
+            AccessRequest::Action(namespace, Action::new("create", group, &plural, None))
         };
         permit(&self.store, who, &what).await
     }
 
     /// Handles a health check. `/readyz` succeeds if reads and writes would be served; liveness checks always succeed.
     async fn health(&self, path: &str) -> Response {
-        let failure = match path.starts_with("/readyz") {
-            false => None,
-            true if !self.is_ready().await => Some("there is no leader"),
-            true => self.store.status().disk_full.then_some(DISK_FULL),
+        let failure = if !path.starts_with("/readyz") {
+            None
+        } else if !self.is_ready().await {
+            Some("there is no leader")
+        } else {
+            self.store.status().disk_full.then_some(DISK_FULL)
         };
         let code = match failure {
             None => StatusCode::OK,

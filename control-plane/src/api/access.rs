@@ -142,12 +142,11 @@ pub(super) async fn review(
     crate::http::negotiate::expect_plain(&parts.headers)?;
     let version = if parts.uri.path().contains("/v1beta1/self") { "v1beta1" } else { "v1" };
     let version = format!("{}/{version}", requested.group());
-    let mut review = match requested == Review::Subject {
+    let mut review = if requested == Review::Subject {
         // A SelfSubjectReview has no spec, so the body is not read.
-        true => {
-            json!({"apiVersion": version, "kind": requested.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
-        }
-        false => read_unstored(&version, requested.kind(), &parts.headers, body).await?,
+        json!({"apiVersion": version, "kind": requested.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
+    } else {
+        read_unstored(&version, requested.kind(), &parts.headers, body).await?
     };
     let (spec, state) = (at(&review, "/spec"), api.read().await?);
     let status = match requested {
@@ -189,12 +188,15 @@ async fn token(api: &Api, spec: &TokenReviewSpec) -> Result<Value, Refused> {
 /// Lists the RBAC rules that apply to `who`. A node's permissions depend on each object and cannot be listed as rules.
 fn rules(who: &Identity, namespace: &str, state: &State) -> Value {
     let is_node = who.node().is_some();
-    let all = state.policy().rules(who.subject(), namespace).filter(|_| !is_node);
-    let (objects, paths): (BTreeSet<&Rule>, BTreeSet<&Rule>) =
-        all.partition(|rule| rule.non_resource_urls.is_empty());
-    let error = match is_node {
-        true => Some("node authorizer does not support user rule resolution".to_owned()),
-        false => state.policy().missing_role(who.subject(), namespace),
+    let (objects, paths): (BTreeSet<&Rule>, BTreeSet<&Rule>) = state
+        .policy()
+        .rules(who.subject(), namespace)
+        .filter(|_| !is_node)
+        .partition(|rule| rule.non_resource_urls.is_empty());
+    let error = if is_node {
+        Some("node authorizer does not support user rule resolution".to_owned())
+    } else {
+        state.policy().missing_role(who.subject(), namespace)
     };
     json!({"resourceRules": objects, "nonResourceRules": paths, "incomplete": is_node, "evaluationError": error.unwrap_or_default()})
 }

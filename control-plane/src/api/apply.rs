@@ -89,13 +89,12 @@ async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
 /// The error for the unknown fields at `paths`, in the words that Kubernetes has for an apply configuration.
 fn undeclared(call: &Call, paths: &[String]) -> Refused {
     let of = &call.target.of;
-    let problems = paths.iter();
-    let problems = problems.map(|path| format!(".{path}: field not declared in schema"));
+    let problems = paths.iter().map(|path| format!(".{path}: field not declared in schema"));
     bad_request(format!(
         "failed to create typed patch object ({}, Kind={}): {}",
         of.api_version(),
         of.kind(),
-        Vec::from_iter(problems).join("; ")
+        problems.into_iter().collect::<Vec<_>>().join("; ")
     ))
 }
 
@@ -115,7 +114,7 @@ fn config_from_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
     let mut config = json!({
         "apiVersion": of.api_version(),
         "kind": of.kind().info().name,
-        "metadata": Map::from_iter(metadata),
+        "metadata": metadata.into_iter().collect::<Map<_, _>>(),
     });
     let replicas = at(scale, "/spec/replicas").clone();
     of.scale_paths().set_replicas(&mut config, replicas);

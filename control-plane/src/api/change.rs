@@ -134,9 +134,10 @@ pub(super) async fn change(
         } else {
             write::view(of, part, old)
         })?;
-        let operation = match call.target.finalizes {
-            true => Operation::Finalize(old, value),
-            false => Operation::Update(old, value),
+        let operation = if call.target.finalizes {
+            Operation::Finalize(old, value)
+        } else {
+            Operation::Update(old, value)
         };
         let decided = call.decide(&state, writer, dry_run, operation).await?;
         if matches!(part, None | Some(Subresource::EphemeralContainers)) {

@@ -92,8 +92,7 @@ impl Derived {
         let values = match self {
             Self::Range => vec![range(source)],
             Self::Addresses => {
-                let ips = source.service().into_iter();
-                let ips = ips.flat_map(|service| &service.cluster_ips);
+                let ips = source.service().into_iter().flat_map(|service| &service.cluster_ips);
                 ips.map(|ip| address(source, *ip)).collect()
             }
         };

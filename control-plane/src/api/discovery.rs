@@ -114,14 +114,9 @@ pub(super) fn group(name: &str, state: &State) -> Option<Response> {
 
 /// Serves the resource list of a group version, such as `/api/v1` or `/apis/apps/v1`.
 pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Response> {
-    let groups = match version.group.is_empty() {
-        true => Groups::core(state),
-        false => Groups::named(state),
-    };
-    let mut groups = groups.0.iter();
-    let group = groups.find(|group| group.name == version.group)?;
-    let mut versions = group.versions.iter();
-    let (_, found) = versions.find(|(name, _)| *name == version.version)?;
+    let groups = if version.group.is_empty() { Groups::core(state) } else { Groups::named(state) };
+    let group = groups.0.iter().find(|group| group.name == version.group)?;
+    let (_, found) = group.versions.iter().find(|(name, _)| *name == version.version)?;
     let mut resources = Vec::new();
     for of in found {
         resources.push(resource(of));
@@ -220,8 +215,9 @@ fn version_priority(version: &str) -> (u8, u32, u32) {
         if rest.is_empty() {
             return Some((3, major, 0));
         }
-        let stages = [(2, "beta"), (1, "alpha")].into_iter();
-        let mut stages = stages.filter_map(|(stage, word)| Some((stage, rest.strip_prefix(word)?)));
+        let mut stages = [(2, "beta"), (1, "alpha")]
+            .into_iter()
+            .filter_map(|(stage, word)| Some((stage, rest.strip_prefix(word)?)));
         let (stage, minor) = stages.next()?;
         Some((stage, major, minor.parse().ok()?))
     };
@@ -238,27 +234,31 @@ struct Computed {
 }
 
 fn computed(group: &str) -> impl Iterator<Item = Computed> {
-    let reviews = Review::ALL.into_iter().filter(move |review| review.group() == group);
-    let reviews = reviews.map(|review| Computed {
-        plural: review.plural(),
-        singular: review.singular(),
-        kind: review.kind().to_owned(),
-        scope: review.scope(),
-        verbs: &["create"],
-    });
+    let reviews =
+        Review::ALL.into_iter().filter(move |review| review.group() == group).map(|review| {
+            Computed {
+                plural: review.plural(),
+                singular: review.singular(),
+                kind: review.kind().to_owned(),
+                scope: review.scope(),
+                verbs: &["create"],
+            }
+        });
     let measured = metrics::KINDS.into_iter().filter(move |_| group == usage::GROUP);
     let legacy = [
         ("bindings", "Binding", Scope::Namespaced, &["create"][..]),
         ("componentstatuses", "ComponentStatus", Scope::Cluster, &["get", "list"]),
     ];
-    let legacy = legacy.into_iter().filter(move |_| group.is_empty());
-    let legacy = legacy.map(|(plural, kind, scope, verbs)| Computed {
-        plural: plural.to_owned(),
-        singular: kind.to_lowercase(),
-        kind: kind.to_owned(),
-        scope,
-        verbs,
-    });
+    let legacy =
+        legacy.into_iter().filter(move |_| group.is_empty()).map(|(plural, kind, scope, verbs)| {
+            Computed {
+                plural: plural.to_owned(),
+                singular: kind.to_lowercase(),
+                kind: kind.to_owned(),
+                scope,
+                verbs,
+            }
+        });
     reviews.chain(legacy).chain(measured.map(|kind| Computed {
         plural: kind.info().plural.to_owned(),
         singular: String::new(),
@@ -300,26 +300,30 @@ impl Computed {
 impl Group {
     fn value(&self) -> Value {
         let name = &self.name;
-        let versions = self.versions.iter().map(
+        let versions: Vec<Value> = self.versions.iter().map(
             |(version, _)| json!({"groupVersion": format!("{name}/{version}"), "version": version}),
-        );
-        let versions: Vec<Value> = versions.collect();
+        ).collect();
         json!({"name": name, "versions": versions, "preferredVersion": versions.first()})
     }
 
     fn aggregated(&self, extensions: &Discovered) -> Value {
-        let versions = self.versions.iter().map(|(version, kinds)| {
-            let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
-            resources.extend(computed(&self.name).map(|one| one.aggregated(&self.name, version)));
-            let own = (!resources.is_empty()).then(|| Value::from(resources));
-            match own.as_ref().or_else(|| extensions.get(&(self.name.clone(), version.clone()))) {
-                Some(resources) => {
-                    json!({"version": version, "resources": resources, "freshness": "Current"})
+        let versions: Vec<Value> = self
+            .versions
+            .iter()
+            .map(|(version, kinds)| {
+                let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
+                resources
+                    .extend(computed(&self.name).map(|one| one.aggregated(&self.name, version)));
+                let own = (!resources.is_empty()).then(|| Value::from(resources));
+                match own.as_ref().or_else(|| extensions.get(&(self.name.clone(), version.clone())))
+                {
+                    Some(resources) => {
+                        json!({"version": version, "resources": resources, "freshness": "Current"})
+                    }
+                    None => json!({"version": version, "freshness": "Stale"}),
                 }
-                None => json!({"version": version, "freshness": "Stale"}),
-            }
-        });
-        let versions: Vec<Value> = versions.collect();
+            })
+            .collect();
         let mut metadata = json!({"creationTimestamp": null});
         if !self.name.is_empty() {
             set(&mut metadata, "name", self.name.as_str());

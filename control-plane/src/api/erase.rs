@@ -72,7 +72,9 @@ async fn everywhere(
     let asks = servers
         .iter()
         .map(|(id, server)| tokio::time::timeout(SERVER_TIMEOUT, eraser.ask(*id, &server.address)));
-    for (server, answer) in servers.values().zip(join_all(Vec::from_iter(asks)).await) {
+    for (server, answer) in
+        servers.values().zip(join_all(asks.into_iter().collect::<Vec<_>>()).await)
+    {
         let name = server.name.clone();
         match answer {
             Ok(Ok(())) => report.erased.push(name),

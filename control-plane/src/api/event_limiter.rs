@@ -55,10 +55,8 @@ mod tests {
     fn a_node_that_writes_too_many_events_waits_and_others_do_not() {
         let pace = EventRateLimiter::default();
         let begun = Instant::now();
-        let taken = |node: &str, now| {
-            let taken = (0..2 * BURST).filter(|_| pace.count(node, now).is_ok());
-            taken.count()
-        };
+        let taken =
+            |node: &str, now| (0..2 * BURST).filter(|_| pace.count(node, now).is_ok()).count();
         assert_eq!(taken("n1", begun), BURST as usize);
         assert_eq!(taken("n2", begun), BURST as usize);
         let later = begun + Duration::from_secs(2);

@@ -92,7 +92,7 @@ impl Filter {
     }
 
     fn node(&self) -> Option<&str> {
-        self.fields.exact("spec.nodeName").filter(|_| self.kind == Kind::Pod)
+        if self.kind == Kind::Pod { self.fields.exact("spec.nodeName") } else { None }
     }
 
     /// The narrowest watch subscription that covers the filter.

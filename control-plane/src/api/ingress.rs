@@ -26,6 +26,6 @@ pub(super) fn warn(call: &Call, state: &State, object: &Object) {
         && matches!(call.verb, Verb::Create | Verb::Update | Verb::Patch)
     {
         let classes = state.list(Kind::IngressClass, None).map(Object::to_value);
-        call.warn(check(&object.to_value(), &Vec::from_iter(classes)).warnings);
+        call.warn(check(&object.to_value(), &classes.into_iter().collect::<Vec<_>>()).warnings);
     }
 }

@@ -104,12 +104,12 @@ async fn components(api: &Api, name: Option<&str>, parts: &Parts) -> Result<Resp
                 .map(|name| json!({"name": name, "type": "string"}));
             let row = |name| json!({"cells": [name, word, message, error], "object": object(name)});
             json!({"apiVersion": version.api_version(), "kind": "Table", "metadata": {},
-                "columnDefinitions": columns, "rows": Value::from_iter(names.map(row))})
+                "columnDefinitions": columns, "rows": names.map(row).collect::<Value>()})
         }
         (Form::Plain | Form::Metadata(_), Some(name)) => object(name),
         (Form::Plain | Form::Metadata(_), None) => {
             json!({"apiVersion": "v1", "kind": "ComponentStatusList", "metadata": {},
-                "items": Value::from_iter(names.map(object))})
+                "items": names.map(object).collect::<Value>()})
         }
     };
     Ok(response::ok(&answer))

@@ -44,7 +44,7 @@ pub(super) async fn handle(call: &Call) -> Result<Response, Refused> {
     };
     let past = call.past_state().await?;
     // A past state is not kept for further pages.
-    let limit = options.limit.filter(|_| past.is_none());
+    let limit = if past.is_none() { options.limit } else { None };
     let state = past.unwrap_or(state);
     let listed = call.api.served(filter.kind(), &state);
     let listed = call.converted_state(listed, &filter, after.as_ref(), limit).await?;
@@ -140,8 +140,8 @@ impl List {
             let more = list.fill(&mut chunk, usize::MAX);
             Some((chunk, more.then_some(list)))
         });
-        let chunks = stream::iter([first]).chain(rest);
-        let chunks = chunks.map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk)));
+        let chunks =
+            stream::iter([first]).chain(rest).map(|chunk| Ok::<_, Infallible>(Bytes::from(chunk)));
         response::with_body(StatusCode::OK, response::JSON, Body::from_stream(chunks))
     }
 

@@ -34,20 +34,22 @@ pub(super) fn root(state: &State) -> Response {
         let revision = of.definition().map_or(0, |one| one.revision().0);
         *revisions.entry(prefix(&of)).or_default() += revision;
     }
-    let paths = revisions.iter().map(|(path, revisions)| {
-        let url = format!("/openapi/v3{path}?hash={HASH}-{revisions}");
-        (path.trim_start_matches('/'), json!({"serverRelativeURL": url}))
-    });
-    let paths: BTreeMap<_, _> = paths.collect();
+    let paths: BTreeMap<_, _> = revisions
+        .iter()
+        .map(|(path, revisions)| {
+            let url = format!("/openapi/v3{path}?hash={HASH}-{revisions}");
+            (path.trim_start_matches('/'), json!({"serverRelativeURL": url}))
+        })
+        .collect();
     response::ok(&json!({"paths": paths}))
 }
 
 /// Serves the OpenAPI v3 document of one group version, such as `/openapi/v3/apis/apps/v1`.
 pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response> {
-    let served = state
+    let served: Vec<Resource> = state
         .resources()
-        .filter(|of| of.group() == version.group && of.version() == version.version);
-    let served: Vec<Resource> = served.collect();
+        .filter(|of| of.group() == version.group && of.version() == version.version)
+        .collect();
     let paths: Map<_, _> = served.iter().flat_map(|of| paths(of, OpenApiVersion::V3)).collect();
     if paths.is_empty() {
         return None;

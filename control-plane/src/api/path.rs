@@ -90,10 +90,7 @@ impl ResourcePath {
 
     /// The name of the subresource; empty if the path has none.
     pub(crate) fn subresource_name(&self) -> &'static str {
-        match self.finalizes {
-            true => FINALIZE,
-            false => self.subresource.map_or("", Subresource::path),
-        }
+        if self.finalizes { FINALIZE } else { self.subresource.map_or("", Subresource::path) }
     }
 
     /// The object's key, unless the path names a collection.
@@ -193,12 +190,16 @@ impl Route {
             {
                 let of = find(group, version, plural)?;
                 let is_inside = of.kind().info().scope == Scope::Namespaced;
-                (is_inside && !namespace.is_empty()).then_some(())?;
+                if !is_inside || namespace.is_empty() {
+                    return None;
+                }
                 ResourcePath::of(of, Some(namespace), rest).map(Self::Objects)
             }
             [plural, rest @ ..] => {
                 let of = find(group, version, plural)?;
-                (of.kind().info().scope == Scope::Cluster || rest.is_empty()).then_some(())?;
+                if !(of.kind().info().scope == Scope::Cluster || rest.is_empty()) {
+                    return None;
+                }
                 ResourcePath::of(of, None, rest).map(Self::Objects)
             }
         }

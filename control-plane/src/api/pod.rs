@@ -101,8 +101,10 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
     let value = pod.to_value();
     let bad = |message: String| Err(bad_request(message));
     let names = |list| -> Vec<&str> {
-        let containers = items(&value, list).iter();
-        containers.filter_map(|container| Container::of(container).name_opt()).collect()
+        items(&value, list)
+            .iter()
+            .filter_map(|container| Container::of(container).name_opt())
+            .collect()
     };
     let (init, main) = (names("/spec/initContainers"), names("/spec/containers"));
     let default =

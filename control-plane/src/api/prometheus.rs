@@ -112,8 +112,7 @@ pub(super) async fn server(
 ) -> Result<Response, Refused> {
     let has_usage = Query::parse(query)?.get("usage") != Some("false");
     let (state, raft) = (api.store.state(), api.store.status());
-    let nodes = state.list(Kind::Node, None).filter(|_| has_usage);
-    let nodes: Vec<_> = nodes.cloned().collect();
+    let nodes: Vec<_> = state.list(Kind::Node, None).filter(|_| has_usage).cloned().collect();
     let requests: Vec<_> =
         nodes.iter().map(|node| api.nodes.stats(&node.key().name, Caller::Client(user))).collect();
     let stats = join_all(requests).await;
@@ -160,8 +159,10 @@ pub(super) async fn node(
         }
     };
     let (state, caller) = (api.store.state(), Caller::Client(user));
-    let node = state.get(&Key::cluster(Kind::Node, name)).cloned();
-    let node = node.ok_or_else(|| refuse(Reason::NotFound, format!("nodes {name:?} not found")))?;
+    let node = state
+        .get(&Key::cluster(Kind::Node, name))
+        .cloned()
+        .ok_or_else(|| refuse(Reason::NotFound, format!("nodes {name:?} not found")))?;
     let stats = api.nodes.stats(name, caller).await?;
     let Some(write) = write else {
         let rates = api.nodes.measure(BTreeSet::from([Arc::from(name)]), caller).await;

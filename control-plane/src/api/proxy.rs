@@ -152,9 +152,10 @@ fn sanitize_response_headers(headers: &mut HeaderMap, prefix: &str, host: &str) 
         if path.contains("..") || path.contains(['\\', '\t']) {
             return None;
         }
-        match location.starts_with('/') {
-            true => format!("{prefix}{location}").try_into().ok(),
-            false => location.try_into().ok().filter(|_| !path.contains(':')),
+        if location.starts_with('/') {
+            format!("{prefix}{location}").try_into().ok()
+        } else {
+            location.try_into().ok().filter(|_| !path.contains(':'))
         }
     });
     headers.extend(location.map(|location: HeaderValue| (header::LOCATION, location)));
@@ -179,8 +180,8 @@ mod tests {
             ("accept", "*/*"),
         ];
         let sent = sent.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-        let left = without_credentials(&HeaderMap::from_iter(sent));
-        assert_eq!(Vec::from_iter(left.keys()), ["accept"]);
+        let left = without_credentials(&sent.into_iter().collect::<HeaderMap>());
+        assert_eq!(left.keys().collect::<Vec<_>>(), ["accept"]);
     }
 
     #[test]
@@ -195,7 +196,8 @@ mod tests {
             ("/%2e%2E/secrets", None),
         ];
         for (said, expected) in cases {
-            let mut headers = HeaderMap::from_iter([(header::LOCATION, said.parse().unwrap())]);
+            let mut headers: HeaderMap =
+                [(header::LOCATION, said.parse().unwrap())].into_iter().collect();
             sanitize_response_headers(&mut headers, "/proxy", "10.0.0.1:80");
             assert_eq!(
                 headers.get(header::LOCATION).map(|to| to.to_str().unwrap()),

@@ -72,7 +72,10 @@ impl Renewals {
     }
 
     fn current(&self) -> BTreeMap<Key, Object> {
-        let leases = self.nodes.leases(&self.store.state()).into_iter();
-        leases.map(|lease| (lease.key().clone(), lease)).collect()
+        self.nodes
+            .leases(&self.store.state())
+            .into_iter()
+            .map(|lease| (lease.key().clone(), lease))
+            .collect()
     }
 }

@@ -176,8 +176,9 @@ impl Call {
             .query
             .get("fieldSelector")
             .filter(|_| matches!(verb, Verb::List | Verb::Watch))
-            .map(FieldSelector::parse);
-        let fields = fields.and_then(Result::ok).unwrap_or_default();
+            .map(FieldSelector::parse)
+            .and_then(Result::ok)
+            .unwrap_or_default();
         let name = self.target.name.as_deref();
         let what = Attributes {
             verb: verb.as_str(),

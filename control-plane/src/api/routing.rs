@@ -102,8 +102,8 @@ impl Feed {
         if let Some((list, _)) = known.as_ref().filter(|(_, until)| now < *until) {
             return list.clone();
         }
-        let views = Vec::from_iter(state.list(Kind::Node, None).map(view));
-        let items = Vec::from_iter(views.iter().map(|view| view.as_str())).join(",");
+        let views: Vec<_> = state.list(Kind::Node, None).map(view).collect();
+        let items = views.iter().map(|view| view.as_str()).collect::<Vec<_>>().join(",");
         let revision = state.revision();
         let list =
             format!(r#"{{"metadata":{{"resourceVersion":"{revision}"}},"items":[{items}]}}"#);
@@ -154,7 +154,7 @@ impl Batch {
                 last.insert(Arc::clone(&change.key().name), change);
             }
         }
-        let mut changes = Vec::from_iter(last.into_values());
+        let mut changes: Vec<_> = last.into_values().collect();
         changes.sort_by_key(|change| change.revision);
         let (mut lines, mut starts) = (String::new(), Vec::new());
         let mut add = |revision: Revision, event: &str, object: &str| {

@@ -61,7 +61,7 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         set(&mut options, name, call.query.flag(name));
     }
     if is_exec {
-        let command = Value::from_iter(call.query.all("command"));
+        let command: Value = call.query.all("command").collect();
         set(&mut options, "command", command);
     }
     let ProcessOptions { container, command, mut stdio } = admit(call, options).await?;
@@ -110,8 +110,8 @@ pub(super) async fn port_forward(
     upgrade: Option<Upgrade>,
 ) -> Result<Response, Refused> {
     let pod = read::find(call).await?;
-    let ports = call.query.all("ports").flat_map(|list| list.split(','));
-    let ports: Result<Vec<NonZeroU16>, _> = ports.map(str::parse).collect();
+    let ports: Result<Vec<NonZeroU16>, _> =
+        call.query.all("ports").flat_map(|list| list.split(',')).map(str::parse).collect();
     let ports = ports.map_err(|_| bad_request("ports must be numbers between 1 and 65535"))?;
     let PortOptions { ports } = admit(call, json!({"ports": ports})).await?;
     let by_websocket = [TUNNELLED, V5, V4, UNNAMED];

@@ -79,7 +79,7 @@ impl Upgrade {
             return Err(refuse(Reason::Forbidden, why));
         }
         let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
-        let key = parts.headers.get(SEC_WEBSOCKET_KEY).filter(|_| is_websocket);
+        let key = if is_websocket { parts.headers.get(SEC_WEBSOCKET_KEY) } else { None };
         let accept = key.and_then(|key| accept(key.as_bytes()).try_into().ok());
         let taken = parts.extensions.remove().zip(parts.extensions.get().cloned());
         Ok(taken.map(|(connection, sessions)| Self { protocol, connection, sessions, accept }))
@@ -195,8 +195,7 @@ async fn run_session(mut client: Connection, mut events: Body, frames: Frames) -
 /// Encodes each non-empty line as a WebSocket text frame.
 fn texts(lines: &[u8]) -> Vec<u8> {
     let lines = lines.split(|byte| *byte == b'\n');
-    let frames = lines.filter(|line| !line.is_empty()).map(|line| Server.text(line));
-    frames.collect::<Vec<_>>().concat()
+    lines.filter(|line| !line.is_empty()).map(|line| Server.text(line)).collect::<Vec<_>>().concat()
 }
 
 #[cfg(test)]
@@ -219,7 +218,8 @@ mod tests {
             (Some(""), "skiff:6443", false),
         ];
         for (origin, host, expected) in cases {
-            let mut headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
+            let mut headers: HeaderMap =
+                [(HOST, HeaderValue::from_static(host))].into_iter().collect();
             headers.extend(origin.map(|origin| (ORIGIN, HeaderValue::from_static(origin))));
             assert_eq!(is_same_site(&headers), expected, "{origin:?} {host}");
         }

@@ -71,8 +71,11 @@ impl Answer {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let all = self.headers.get_all("warning").iter();
-        all.map(|value| value.to_str().unwrap().to_owned()).collect()
+        self.headers
+            .get_all("warning")
+            .iter()
+            .map(|value| value.to_str().unwrap().to_owned())
+            .collect()
     }
 }
 

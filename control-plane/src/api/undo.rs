@@ -128,7 +128,7 @@ async fn undo(
             Some(write) if !commit(api, &fork, author.clone(), &write).await? => continue,
             Some(_) | None => Plan { settled: true, ..Plan::default() },
         };
-        let keys = Vec::from_iter(inverse.steps.iter().map(|(key, _)| key.to_string()));
+        let keys: Vec<_> = inverse.steps.iter().map(|(key, _)| key.to_string()).collect();
         Entry::of(&outer.extensions).annotate("skiff.io/objects".into(), keys.join(", "));
         // Volumes that only hand a claim's data back would read as a loss of data. A note says what happens.
         plan.changes.retain(|change| {
@@ -166,7 +166,7 @@ fn too_large(fork: &Fork, inverse: &Inverse) -> String {
     let mut claims =
         keys.filter(|key| key.kind == Kind::PersistentVolumeClaim && fork.base.get(key).is_none());
     let advice = |claim| points::advice(&fork.base, claim);
-    let mut steps = Vec::from_iter(claims.by_ref().take(ADVISED_CLAIMS_MAX).map(advice));
+    let mut steps: Vec<_> = claims.by_ref().take(ADVISED_CLAIMS_MAX).map(advice).collect();
     steps.extend(
         claims
             .next()

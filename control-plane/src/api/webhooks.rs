@@ -97,7 +97,9 @@ impl Review<'_> {
         self.prepare(old, new);
         for one in mutating {
             warnings.extend(self.mutate_by(one, old, new).await?);
-            seen.extend(one.hook.is_reinvoked.then(|| (one, new.clone())));
+            if one.hook.is_reinvoked {
+                seen.push((one, new.clone()));
+            }
         }
         for (one, left) in seen {
             if left != *new {

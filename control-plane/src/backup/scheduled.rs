@@ -112,9 +112,10 @@ impl Backups {
         let Some(run) = run else {
             return Duration::ZERO;
         };
-        match run.errors.is_empty() {
-            true => tracing::info!(schedule, "finished a backup"),
-            false => tracing::warn!(schedule, errors = ?run.errors, "a backup failed"),
+        if run.errors.is_empty() {
+            tracing::info!(schedule, "finished a backup")
+        } else {
+            tracing::warn!(schedule, errors = ?run.errors, "a backup failed")
         }
         let record = |state: &State| {
             let mut now = current(state)?;

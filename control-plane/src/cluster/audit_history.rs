@@ -116,8 +116,9 @@ fn changes(log: &Log, object: &[String; 4]) -> Vec<Value> {
     let lines = log
         .open()
         .into_iter()
-        .flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
-    let lines = lines.flat_map(String::from_utf8).filter(|line| line.contains(&needle));
+        .flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok))
+        .flat_map(String::from_utf8)
+        .filter(|line| line.contains(&needle));
     let mut found = VecDeque::new();
     for event in lines.flat_map(|line| serde_json::from_str::<Value>(&line)) {
         let is_about = FIELDS

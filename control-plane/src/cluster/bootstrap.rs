@@ -80,8 +80,9 @@ pub(crate) fn new_tokens(
 
 /// Whether the data directory has both join tokens, and they are registered and not about to expire.
 pub(crate) fn has_tokens(dir: &Path, ca_hash: &str, state: &State, now: Millis) -> bool {
-    let mut usages = [Usage::Agent, Usage::Server].into_iter();
-    usages.all(|usage| has_valid_token(dir, usage, ca_hash, state, now))
+    [Usage::Agent, Usage::Server]
+        .into_iter()
+        .all(|usage| has_valid_token(dir, usage, ca_hash, state, now))
 }
 
 /// Creates the initial objects that are missing. Runs on the leader. Idempotent: a conflict only means that another

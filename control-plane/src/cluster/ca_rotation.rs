@@ -251,10 +251,8 @@ impl Cluster {
         };
         let newest = own.signing();
         let is_under_way = found.as_ref().is_some_and(CaRotation::is_in_progress);
-        let left = match is_under_way {
-            true => nodes_on_other_ca(&state, &newest.hash()),
-            false => Vec::new(),
-        };
+        let left =
+            if is_under_way { nodes_on_other_ca(&state, &newest.hash()) } else { Vec::new() };
         let nodes = crate::identity::ca_rotation::certified(&state);
         CaRotationView {
             stage: found.map_or("settled", |found| found.stage.name()),

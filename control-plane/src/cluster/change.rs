@@ -212,8 +212,7 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
         }
         Some(Role::Learner) => {}
     }
-    let mut followers = status.followers.iter();
-    let follower = followers.find(|one| one.member == server.id);
+    let follower = status.followers.iter().find(|one| one.member == server.id);
     let ready = follower.is_some_and(|one| agreement::is_caught_up(status, one));
     if ready || force {
         return Ok(());

@@ -221,8 +221,8 @@ async fn join_request(
 ) -> Result<ServerJoinResponse, JoinError> {
     let token = options.token()?;
     let tls = Arc::new(pki::joining_tls(token.ca_hash()).map_err(JoinError::Tls)?);
-    let addresses = options.servers.iter().map(|url| address_of(url));
-    let addresses: Vec<String> = addresses.collect::<Result<_, _>>()?;
+    let addresses: Vec<String> =
+        options.servers.iter().map(|url| address_of(url)).collect::<Result<_, _>>()?;
     let text = token.text();
     let limit = Instant::now() + JOIN_TIMEOUT;
     let mut pause = PAUSE_FIRST;

@@ -119,9 +119,10 @@ impl Locator {
             let mut suggested = BTreeSet::new();
             loop {
                 next_tick(INTERVAL).await;
-                suggested = match self.must_search() {
-                    false => BTreeSet::new(),
-                    true => Box::pin(self.round(suggested)).await,
+                suggested = if self.must_search() {
+                    Box::pin(self.round(suggested)).await
+                } else {
+                    BTreeSet::new()
                 };
             }
         };
@@ -146,8 +147,7 @@ impl Locator {
         let exchanges = candidates.iter().map(|to| self.exchange(to, &own));
         let responses = join_all(exchanges).await.into_iter().flatten();
         let others = responses.flat_map(|found| found.others.into_iter().take(MEMBERS_MAX));
-        let valid = others.filter(|address| check_address(address).is_ok());
-        valid.collect()
+        others.filter(|address| check_address(address).is_ok()).collect()
     }
 
     async fn exchange(&self, address: &str, own: &Location) -> Option<Location> {

@@ -20,10 +20,7 @@ impl WritePause {
     /// Waits until writes are not paused. Only the Kubernetes API is affected: a transfer is itself a request to one of
     /// Skiff's own routes.
     pub(crate) async fn enter(&self, path: &str) -> Option<WriteInProgress> {
-        match path.starts_with("/api") {
-            true => Some(Arc::clone(&self.0).read_owned().await),
-            false => None,
-        }
+        if path.starts_with("/api") { Some(Arc::clone(&self.0).read_owned().await) } else { None }
     }
 
     /// Waits for the writes in progress, and holds back new ones until the result is dropped. After a timeout, nothing

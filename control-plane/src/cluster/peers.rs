@@ -182,8 +182,10 @@ impl Peers {
         request: Request<Bytes>,
     ) -> Result<Response, ForwardError> {
         let unreachable = |why: String| ForwardError::Unreachable { member, why };
-        let link = lock(&self.0.links).get(&member).cloned();
-        let link = link.ok_or_else(|| unreachable("its address is unknown".into()))?;
+        let link = lock(&self.0.links)
+            .get(&member)
+            .cloned()
+            .ok_or_else(|| unreachable("its address is unknown".into()))?;
         if let Some(answered) = link.forwarding.send(&link, &request).await {
             return answered.map(|answer| answer.map(Body::from));
         }
@@ -259,8 +261,7 @@ impl Inner {
 
     fn relink(&self, listed: &Members, group: &Arc<dyn Group>) {
         let mut links = lock(&self.links);
-        let dialled = links.iter();
-        let dialled = dialled.map(|(member, link)| (*member, link.address.clone()));
+        let dialled = links.iter().map(|(member, link)| (*member, link.address.clone()));
         let changes = membership::changes(&dialled.collect(), listed, self.member);
         for member in changes.hang_up {
             if let Some(link) = links.remove(&member) {

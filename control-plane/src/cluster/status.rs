@@ -134,7 +134,9 @@ pub(super) async fn status(
     // A request from another server has already been forwarded once, so do not forward it again.
     let asked_by_server = who.is_some_and(|Extension(who)| who.is_server());
     let elsewhere = !cluster.store().is_leader() && !asked_by_server;
-    if let Some(leader) = cluster.leader().filter(|_| elsewhere) {
+    if let Some(leader) = cluster.leader()
+        && elsewhere
+    {
         let request = cluster.server_request(&leader.address, protocol::CLUSTER_STATUS);
         match request.get::<ClusterView>().await {
             Ok(view) => return Ok(ok(&view)),
@@ -144,8 +146,8 @@ pub(super) async fn status(
         }
     }
     let mut view = own();
-    let members = view.members.iter_mut();
-    let asked = members.filter(|one| one.active == Some(true) && one.disk_full.is_none());
+    let asked =
+        view.members.iter_mut().filter(|one| one.active == Some(true) && one.disk_full.is_none());
     join_all(asked.map(|one| fetch_own_state(&cluster, one))).await;
     Ok(ok(&view))
 }
@@ -174,8 +176,8 @@ fn view(members: &Members, status: &RaftStatus) -> ClusterView {
         view
     });
     let group = status.voters.iter().chain(&status.learners);
-    let unlisted = group.filter(|id| !members.contains_key(id));
-    let unlisted = unlisted.map(|id| follower(status, *id, leads));
+    let unlisted =
+        group.filter(|id| !members.contains_key(id)).map(|id| follower(status, *id, leads));
     ClusterView {
         leader: status.leader,
         answered_by: status.member,
@@ -191,8 +193,7 @@ fn view(members: &Members, status: &RaftStatus) -> ClusterView {
 }
 
 fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
-    let mut followers = status.followers.iter();
-    let follower = followers.find(|one| one.member == id).filter(|_| leads);
+    let follower = if leads { status.followers.iter().find(|one| one.member == id) } else { None };
     let own = leads && id == status.member;
     MemberView {
         id,

@@ -171,8 +171,12 @@ async fn joining_answers_with_all_that_a_server_needs() {
     let token = a.token(Usage::Server);
     let answer = a.join(&token, applicant("b", 7001)).await.unwrap();
     assert_eq!((&answer["member"], &answer["founders"]), (&json!(2), &json!([1])));
-    let names = answer["members"].as_array().unwrap().iter();
-    let names: Vec<_> = names.map(|member| member["name"].as_str().unwrap()).collect();
+    let names: Vec<_> = answer["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|member| member["name"].as_str().unwrap())
+        .collect();
     assert_eq!(names, ["a", "b"]);
     let cert = answer["ca"]["cert"].as_str().unwrap();
     assert_eq!(cert, std::fs::read_to_string(a.dir.path().join("pki/ca.crt")).unwrap());

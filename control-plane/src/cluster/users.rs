@@ -51,8 +51,10 @@ pub(super) async fn add(
     let AddUserRequest { name, groups, ttl_seconds, mut server, replace_loopback } = read(&body)?;
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    let all = groups.iter().copied();
-    all.filter(|group| ![MASTERS, READERS].contains(group))
+    groups
+        .iter()
+        .copied()
+        .filter(|group| ![MASTERS, READERS].contains(group))
         .chain([&*name])
         .try_for_each(users::check_name)
         .map_err(bad)?;
@@ -75,8 +77,8 @@ pub(super) async fn add(
     if replace_loopback {
         // The leader comes first, because it is known to run.
         let leader = cluster.leader();
-        let advertised = leader.iter().chain(members.values());
-        let advertised = advertised.map(|member| member.address.as_str());
+        let advertised =
+            leader.iter().chain(members.values()).map(|member| member.address.as_str());
         let virtual_ip = floating::virtual_ip(&cluster.store().state());
         server = reachable_url(&server, advertised, virtual_ip).unwrap_or(server);
     }

@@ -15,8 +15,7 @@ pub(super) fn read(secret: &Object) -> Option<Certificate> {
     let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
     // Clients ignore the common name.
     let alternatives = parsed.subject_alternative_name().ok().flatten();
-    let names = alternatives.iter().flat_map(|one| &one.value.general_names);
-    let names = names.filter_map(|one| {
+    let names = alternatives.iter().flat_map(|one| &one.value.general_names).filter_map(|one| {
         if let GeneralName::DNSName(name) = one { Some((*name).to_owned()) } else { None }
     });
     let key =

@@ -105,7 +105,7 @@ impl crate::api::plan::Observatory for Scanner {
 
 impl Observer for Inquirer {
     fn answer(&self, inquiries: &[Inquiry]) -> Vec<Option<Answer>> {
-        let ids = Vec::from_iter(inquiries.iter().map(Inquiry::id));
+        let ids: Vec<_> = inquiries.iter().map(Inquiry::id).collect();
         let mut by_node: BTreeMap<Option<&Arc<str>>, Vec<&Inquiry>> = BTreeMap::new();
         for (inquiry, id) in inquiries.iter().zip(&ids) {
             if lock(&self.cache.0).get(id).is_some_and(|one| self.began < one.expires) {
@@ -202,8 +202,8 @@ impl Inquirer {
         {
             all.retain(|name, _| !name.contains("cert-manager.io/"));
         }
-        let classes =
-            Vec::from_iter(self.viewer.state.list(Kind::IngressClass, None).map(Object::to_value));
+        let classes: Vec<_> =
+            self.viewer.state.list(Kind::IngressClass, None).map(Object::to_value).collect();
         Some(Answer::Ingress(self.scanner.ingress_check?(&value, &classes)))
     }
 

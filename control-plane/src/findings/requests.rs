@@ -175,13 +175,14 @@ impl Scanner {
         let raft = self.cluster.store().status();
         let mut others = members::of(state);
         others.retain(|id, _| *id != raft.member && is_active(&raft, *id));
-        let requests =
-            Vec::from_iter(others.values().map(|other| {
-                self.cluster.server_request(&other.address, protocol::SERVER_DENIALS)
-            }));
-        let sent = Vec::from_iter(
-            requests.iter().map(|request| timeout(DENIALS_TIMEOUT, request.get::<Vec<Denial>>())),
-        );
+        let requests: Vec<_> = others
+            .values()
+            .map(|other| self.cluster.server_request(&other.address, protocol::SERVER_DENIALS))
+            .collect();
+        let sent: Vec<_> = requests
+            .iter()
+            .map(|request| timeout(DENIALS_TIMEOUT, request.get::<Vec<Denial>>()))
+            .collect();
         let answers = join_all(sent).await.into_iter().flatten().flatten().flatten();
         answers.chain(self.denials.recent(None)).collect()
     }

@@ -94,16 +94,17 @@ pub(super) async fn add(
 }
 
 pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, ErrorResponse> {
-    let targets = alerts::targets(&latest(&scanner).await?).into_iter();
-    let listed = targets.map(|Stored { target, ledger, .. }| TargetStatus {
-        origin: Address::parse(&target.url).map(|one| one.origin).unwrap_or_default(),
-        name: target.name,
-        format: target.format,
-        delay_seconds: target.delay_seconds,
-        logs: target.logs,
-        firing: ledger.firing(),
-        error: ledger.error,
-    });
+    let listed = alerts::targets(&latest(&scanner).await?).into_iter().map(
+        |Stored { target, ledger, .. }| TargetStatus {
+            origin: Address::parse(&target.url).map(|one| one.origin).unwrap_or_default(),
+            name: target.name,
+            format: target.format,
+            delay_seconds: target.delay_seconds,
+            logs: target.logs,
+            firing: ledger.firing(),
+            error: ledger.error,
+        },
+    );
     Ok(ok(&listed.collect::<Vec<_>>()))
 }
 

@@ -151,11 +151,8 @@ fn excerpt(body: &str, secrets: &str) -> String {
         shown.push_str(if is_secret { "*" } else { word });
         shown.push_str(&separator.replace(|one: char| !one.is_ascii_punctuation(), " "));
     }
-    let line = Vec::from_iter(shown.split_whitespace()).join(" ");
-    match line.is_empty() {
-        true => line,
-        false => format!(": {line:.EXCERPT_MAX$}"),
-    }
+    let line = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+    if line.is_empty() { line } else { format!(": {line:.EXCERPT_MAX$}") }
 }
 
 async fn exchange(

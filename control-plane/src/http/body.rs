@@ -139,9 +139,8 @@ pub(crate) enum FieldValidation {
 
 /// Describes a body's duplicate keys in Kubernetes' words.
 pub(crate) fn duplicates(body: &RequestBody) -> Vec<String> {
-    let paths = body.duplicates.iter();
     let mut problems: Vec<String> =
-        paths.map(|path| format!("duplicate field \"{path}\"")).collect();
+        body.duplicates.iter().map(|path| format!("duplicate field \"{path}\"")).collect();
     if let (Some(first), Some((line, key))) = (problems.first_mut(), &body.first_duplicate) {
         *first = format!("{first} (line {line}: key {key:?} already set in map)");
     }
@@ -159,8 +158,7 @@ impl FieldValidation {
         unknown: &[String],
         duplicates: &[String],
     ) -> Result<Vec<String>, Refused> {
-        let unknown = unknown.iter();
-        let unknown = unknown.map(|path| format!("unknown field \"{path}\""));
+        let unknown = unknown.iter().map(|path| format!("unknown field \"{path}\""));
         let messages: Vec<String> = unknown.chain(duplicates.iter().cloned()).collect();
         match self {
             Self::Strict if !messages.is_empty() => {

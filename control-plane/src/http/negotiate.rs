@@ -111,7 +111,7 @@ pub(crate) fn form(headers: &HeaderMap, include: Option<&str>) -> Result<Form, R
             "v1beta1" => Some(MetaVersion::V1Beta1),
             _ => None,
         };
-        let version = version.filter(|_| offer.group == "meta.k8s.io");
+        let version = if offer.group == "meta.k8s.io" { version } else { None };
         match (offer.convert, version) {
             ("", _) => return Ok(Form::Plain),
             ("Table", Some(version)) => return Ok(Form::Table(version, Include::parse(include)?)),

@@ -290,7 +290,7 @@ impl<'a> Attributes<'a> {
 
     /// The namespace whose RoleBindings apply. For a Namespace object, that is the namespace itself.
     fn binding_namespace(&self) -> &'a str {
-        let itself = self.name.filter(|_| self.kind == Kind::Namespace);
+        let itself = if self.kind == Kind::Namespace { self.name } else { None };
         self.namespace.or(itself).unwrap_or("")
     }
 }

@@ -156,10 +156,12 @@ impl Authenticator {
         let Some(name) = users::record_of(shown) else {
             return Ok(Arc::new(shown.clone().into()));
         };
-        let record = state.get(&users::key(name)).filter(|record| record.meta().deletion.is_none());
-        let record = record.ok_or_else(|| {
-            unauthorized(&format!("User {:?}: the certificate was revoked", shown.user))
-        })?;
+        let record = state
+            .get(&users::key(name))
+            .filter(|record| record.meta().deletion.is_none())
+            .ok_or_else(|| {
+                unauthorized(&format!("User {:?}: the certificate was revoked", shown.user))
+            })?;
         let version = record.revision().0;
         let known = self.users.get(name, version);
         let user = known.unwrap_or_else(|| self.users.insert(name, version, users::read(record)));

@@ -135,8 +135,7 @@ impl CaRotation {
 /// Names of the nodes that have a certificate.
 pub(crate) fn certified(state: &State) -> Vec<String> {
     let nodes = state.list(Kind::Node, None);
-    let nodes = nodes.filter(|node| is_certified(node));
-    nodes.map(|node| node.key().name.to_string()).collect()
+    nodes.filter(|node| is_certified(node)).map(|node| node.key().name.to_string()).collect()
 }
 
 /// Names of the nodes whose certificate is not from the CA with this hash.
@@ -145,8 +144,7 @@ pub(crate) fn nodes_on_other_ca(state: &State, ca_hash: &str) -> Vec<String> {
     let by_other = |node: &&Object| {
         is_certified(node) && annotation(&node.to_value(), CERTIFIED_BY) != ca_hash
     };
-    let nodes = nodes.filter(by_other);
-    nodes.map(|node| node.key().name.to_string()).collect()
+    nodes.filter(by_other).map(|node| node.key().name.to_string()).collect()
 }
 
 /// Whether an agent has joined as this node. Other Nodes were created manually.

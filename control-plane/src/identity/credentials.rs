@@ -152,7 +152,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "a table")]
     fn a_name_is_bound_to_its_key_until_the_node_is_deleted() {
         use NodeKeyStatus::{Refused, Unclaimed, Valid};
         use Refusal::{OtherKey, Removed};

@@ -139,7 +139,10 @@ impl Controller {
         let best = known.map(|(reach, _)| reach);
         let reach = best.clone().max(found.clone());
         let reach = reach.map(|reach| (reach, Instant::now() + RECHECK));
-        if let Some(last) = self.failed.get_mut(&key).filter(|_| is_waiting && found <= best) {
+        if let Some(last) = self.failed.get_mut(&key)
+            && is_waiting
+            && found <= best
+        {
             last.reach = reach;
             return;
         }

@@ -55,8 +55,8 @@ pub fn heartbeats_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbea
 
 /// Extends the timeout while many nodes are late. Marking them would cause thousands of writes, and more overload.
 fn allow_for_overload(heartbeats: &mut Heartbeats) {
-    let ages = heartbeats.without_heartbeat.values_mut();
-    let late = Vec::from_iter(ages.filter(|age| LATE.contains(&**age)));
+    let late: Vec<_> =
+        heartbeats.without_heartbeat.values_mut().filter(|age| LATE.contains(&**age)).collect();
     if late.len() > LATE_NODES_MAX {
         late.into_iter().for_each(|age| *age = LATE.start);
     }

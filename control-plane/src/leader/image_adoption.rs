@@ -48,11 +48,14 @@ fn key() -> Key {
 /// The names and UIDs of the nodes that have yet to be asked.
 fn pending(state: &State) -> BTreeMap<&str, &str> {
     let stored = state.get(&key()).map(skiff_api::Object::parse::<ConfigMap>);
-    let listed =
-        stored.as_ref().map(|stored| BTreeSet::from_iter(stored.data().text("nodes").split(',')));
-    let all =
-        state.list(Kind::Node, None).map(|node| (&*node.key().name, node.meta().uid.as_str()));
-    all.filter(|(_, uid)| listed.as_ref().is_none_or(|listed| listed.contains(uid))).collect()
+    let listed = stored
+        .as_ref()
+        .map(|stored| stored.data().text("nodes").split(',').collect::<BTreeSet<_>>());
+    state
+        .list(Kind::Node, None)
+        .map(|node| (&*node.key().name, node.meta().uid.as_str()))
+        .filter(|(_, uid)| listed.as_ref().is_none_or(|listed| listed.contains(uid)))
+        .collect()
 }
 
 async fn mark_asked(store: &Store, asked: &[&str]) -> Result<(), Status> {
@@ -61,7 +64,9 @@ async fn mark_asked(store: &Store, asked: &[&str]) -> Result<(), Status> {
         left.retain(|name, _| !asked.contains(name));
         let new = || Draft::new(Kind::ConfigMap, NAMESPACE, PENDING, &mut stamper());
         let draft = state.get(&key()).map_or_else(new, Draft::of);
-        draft.with("data", json!({"nodes": Vec::from_iter(left.into_values()).join(",")})).write()
+        draft
+            .with("data", json!({"nodes": left.into_values().collect::<Vec<_>>().join(",")}))
+            .write()
     };
     update(store, write).await.map_err(unavailable)
 }
@@ -69,7 +74,7 @@ async fn mark_asked(store: &Store, asked: &[&str]) -> Result<(), Status> {
 async fn pass(store: &Store, nodes: &Nodes) -> Result<(), Status> {
     mark_asked(store, &[]).await?;
     let state = store.state();
-    let asked = Vec::from_iter(pending(&state).into_keys().filter(|node| is_ready(&state, node)));
+    let asked: Vec<_> = pending(&state).into_keys().filter(|node| is_ready(&state, node)).collect();
     if asked.is_empty() {
         return Ok(());
     }

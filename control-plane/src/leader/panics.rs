@@ -97,7 +97,9 @@ impl Panics {
             while !stop.is_cancelled() {
                 let running = scope.until_failure(Box::pin(start()));
                 let failure = stop.run_until_cancelled(running).await;
-                if let Some(panic) = failure.filter(|_| !stop.is_cancelled()) {
+                if let Some(panic) = failure
+                    && !stop.is_cancelled()
+                {
                     stop.run_until_cancelled(sleep(scope.record(None, panic))).await;
                 }
             }

@@ -44,7 +44,9 @@ pub(super) async fn run(Inputs { store, hub, reports }: Inputs, schedule: Schedu
             let state = store.state();
             culprits = scan(&state, || culprits::find(&state, schedule));
         }
-        if let Some(panic) = panic.filter(|_| culprits.keys().all(|key| ignored.contains(key))) {
+        if let Some(panic) = panic
+            && culprits.keys().all(|key| ignored.contains(key))
+        {
             // No pending pod explains it.
             panic.resume();
         }

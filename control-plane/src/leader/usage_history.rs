@@ -50,8 +50,8 @@ pub(super) async fn run(store: Store, reports: LiveReports) {
     loop {
         ticks.tick().await;
         let (state, traffic) = (store.state(), reports.gateways.take_totals());
-        let nodes =
-            Vec::from_iter(state.list(Kind::Node, None).map(|node| node.key().name.clone()));
+        let nodes: Vec<_> =
+            state.list(Kind::Node, None).map(|node| node.key().name.clone()).collect();
         let mut sums = BTreeMap::new();
         for some in nodes.chunks(NODES_AT_ONCE) {
             let measured =

@@ -20,12 +20,15 @@ const CHANGES_MAX: usize = 128;
 
 /// Runs the loop until the future is dropped.
 pub(super) async fn run(inputs: Inputs, queues: Vec<(Controller, Arc<Queue>)>) {
-    let mut wakers = Vec::from_iter(queues.into_iter().map(|(controller, queue)| Waker {
-        controller,
-        queue,
-        panics: inputs.reports.panics.scope(controller.name),
-        failed: BTreeMap::new(),
-    }));
+    let mut wakers: Vec<_> = queues
+        .into_iter()
+        .map(|(controller, queue)| Waker {
+            controller,
+            queue,
+            panics: inputs.reports.panics.scope(controller.name),
+            failed: BTreeMap::new(),
+        })
+        .collect();
     loop {
         let clock = ClockReading::now();
         let state = inputs.store.state();
@@ -45,7 +48,7 @@ pub(super) async fn run(inputs: Inputs, queues: Vec<(Controller, Arc<Queue>)>) {
             };
             let Some(first) = change else { break };
             let more = std::iter::from_fn(|| watch.try_next());
-            let changes = Vec::from_iter(std::iter::once(first).chain(more).take(CHANGES_MAX));
+            let changes: Vec<_> = std::iter::once(first).chain(more).take(CHANGES_MAX).collect();
             let state = inputs.store.state();
             for waker in &mut wakers {
                 waker.wake_all(&state, &changes);
@@ -71,7 +74,7 @@ impl Waker {
             Ok(()) => self.panics.clear(None),
             Err(panic) => drop(self.panics.record(None, panic)),
         }
-        self.wake_all(state, &Vec::from_iter(self.failed.values().cloned()));
+        self.wake_all(state, &self.failed.values().cloned().collect::<Vec<_>>());
     }
 
     /// Queues the keys together, so that the controller handles them in one pass.

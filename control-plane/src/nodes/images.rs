@@ -69,7 +69,7 @@ async fn filter_needed(
     let query = Query::parse(query.as_deref())?;
     let all = needed(&cluster.store.state());
     let names = query.all("name").filter(|name| all.contains(&ImageName::parse(name).canonical()));
-    Ok(ok(&json!({"needed": Vec::from_iter(names)})))
+    Ok(ok(&json!({"needed": names.into_iter().collect::<Vec<_>>()})))
 }
 
 async fn resolve(
@@ -160,7 +160,7 @@ async fn remove(
     }
     let write = |state: &State| named(state, name).map(Write::remove).reduce(Write::and);
     update(&cluster.store, write).await.map_err(unavailable)?;
-    let records = Vec::from_iter(named(&state, name).filter_map(images::parse));
+    let records: Vec<_> = named(&state, name).filter_map(images::parse).collect();
     for record in &records {
         copies::remove(&cluster, record).await;
     }

@@ -52,13 +52,12 @@ fn candidates<'a>(state: &'a State, namespace: &str, question: &Question) -> Vec
         *pod.key().namespace == *namespace
             && pod.meta().labels.get("app") == Some(&question.service)
     };
-    let mut nodes = Vec::from_iter(ready_nodes(state).filter(fits));
+    let mut nodes: Vec<_> = ready_nodes(state).filter(fits).collect();
     nodes.sort_by_cached_key(|node| {
         let is_open = node.node().is_some_and(|view| !view.unschedulable && view.taints.is_empty());
         (!state.pods_on(&node.key().name).any(is_of_service), !is_open)
     });
-    let names = nodes.into_iter().map(|node| &*node.key().name);
-    names.take(ASKED_MAX).collect()
+    nodes.into_iter().map(|node| &*node.key().name).take(ASKED_MAX).collect()
 }
 
 /// The first answer of a node that has the image.
@@ -69,7 +68,7 @@ async fn find(cluster: &Transfer, nodes: &[&str], image: &str) -> Option<Answer>
         let question = &question;
         async move { ask(&cluster.nodes, &node, "inspect", question, QUERY_TIMEOUT).await }
     };
-    let mut answers = FuturesUnordered::from_iter(nodes.iter().map(ask));
+    let mut answers: FuturesUnordered<_> = nodes.iter().map(ask).collect();
     while let Some(answer) = answers.next().await {
         if let Ok(found @ Answer::Found(_)) = answer {
             return Some(found);

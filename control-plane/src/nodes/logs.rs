@@ -182,8 +182,7 @@ impl Search<'_> {
             runs.truncate(RUNS_MAX);
             Some(DeletedPod { pod, runs })
         };
-        let claimed = claimed.into_iter().take(PODS_MAX);
-        claimed.filter_map(verify).collect()
+        claimed.into_iter().take(PODS_MAX).filter_map(verify).collect()
     }
 }
 

@@ -82,7 +82,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "one table")]
     fn nodes_are_judged_by_the_heartbeats_that_this_server_received() {
         let never = None;
         type Row<'a> = (&'a str, Option<u64>, u64, &'a [(u64, u64)], u64, bool);

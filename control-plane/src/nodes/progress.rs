@@ -57,7 +57,7 @@ impl Progress {
 impl Nodes {
     /// Compares each node's progress with the state. The leader calls it at each [`INTERVAL`].
     pub(crate) fn check_progress(&self, state: &State) {
-        let names = Vec::from_iter(self.lock().keys().cloned());
+        let names: Vec<_> = self.lock().keys().cloned().collect();
         for name in names {
             let newest = state.pods_on(&name).map(Object::revision).max();
             match self.lock().get_mut(&name) {

@@ -101,9 +101,10 @@ impl S3Object {
             return Err(AttemptError::permanent("the server does not support Range"));
         }
         let bytes = read_body(body, bytes_max).await?;
-        match bytes.trim_ascii_end().ends_with(get.expects.as_bytes()) {
-            true => Ok(bytes),
-            false => Err(AttemptError::transient("the response is incomplete")),
+        if bytes.trim_ascii_end().ends_with(get.expects.as_bytes()) {
+            Ok(bytes)
+        } else {
+            Err(AttemptError::transient("the response is incomplete"))
         }
     }
 

@@ -24,7 +24,7 @@ impl RequestSlots {
         // The ServiceAccounts of a namespace count as one user, because anyone who can edit the namespace can create
         // more.
         let namespace =
-            user.rsplit_once(':').filter(|_| user.starts_with("system:serviceaccount:"));
+            if user.starts_with("system:serviceaccount:") { user.rsplit_once(':') } else { None };
         let holder: Arc<str> = namespace.map_or(user, |(namespace, _)| namespace).into();
         let mut held = lock(&self.0);
         let free = CLIENTS_MAX - held.values().sum::<usize>();

@@ -130,9 +130,10 @@ async fn copy(
         written.paused_millis.take_if(|_| !has_progress);
         Ok(json!(written))
     };
-    match has_progress {
-        true => Ok(with_progress(copying.boxed(), watched)),
-        false => Ok(ok(&copying.boxed().await?)),
+    if has_progress {
+        Ok(with_progress(copying.boxed(), watched))
+    } else {
+        Ok(ok(&copying.boxed().await?))
     }
 }
 

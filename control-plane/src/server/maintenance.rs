@@ -168,7 +168,9 @@ impl Maintenance {
     fn cover_virtual_ip(&self, memory: &mut MaintenanceState, state: &State) -> Result<(), String> {
         let found = floating::virtual_ip(state);
         memory.virtual_ip_stored |= found == self.virtual_ip;
-        if let Some(ip) = found.filter(|_| found != memory.virtual_ip) {
+        if let Some(ip) = found
+            && found != memory.virtual_ip
+        {
             let added = self.cluster.pki().add_names(Vec::new(), ip.into());
             added.map_err(describe)?;
             memory.virtual_ip = found;
@@ -192,7 +194,7 @@ impl Maintenance {
         // A follower whose state is stale cannot tell whether its entry is wrong.
         let outdated = !leads && list.revision().0 < self.roster.revision();
         let entry = upgrade::held_back(&self.me, state);
-        let virtual_ip = self.virtual_ip.filter(|_| !memory.virtual_ip_stored);
+        let virtual_ip = if memory.virtual_ip_stored { None } else { self.virtual_ip };
         if outdated || (list.members.get(&self.me.id) == Some(&entry) && virtual_ip.is_none()) {
             return Ok(());
         }
@@ -220,7 +222,10 @@ impl Maintenance {
             let kept = bootstrap::reconcile_pod_security(store, self.pod_security).await;
             kept.map_err(describe)?;
         }
-        let Some(settings) = bootstrap::network::settings(state).filter(|_| !memory.named) else {
+        if memory.named {
+            return Ok(());
+        }
+        let Some(settings) = bootstrap::network::settings(state) else {
             return Ok(());
         };
         let (dns, ip) = bootstrap::network::names(&settings);
@@ -237,8 +242,8 @@ impl Maintenance {
     async fn announce(&self, announcement: &Announcement) -> Result<(), String> {
         let members = self.roster.members();
         let leader = self.cluster.store().status().leader;
-        let others = members.values().filter(|one| one.id != self.me.id);
-        let mut others: Vec<&Member> = others.collect();
+        let mut others: Vec<&Member> =
+            members.values().filter(|one| one.id != self.me.id).collect();
         others.sort_by_key(|one| Some(one.id) != leader);
         let mut error = Ok(());
         for other in others {

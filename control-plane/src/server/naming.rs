@@ -86,9 +86,10 @@ pub(super) async fn kubeconfig_url(
         let is_listening = ip == to.ip() || (ip.is_unspecified() && ip.is_ipv4() == to.is_ipv4());
         is_listening && to.port() == address.port() && route::is_own(to.ip())
     };
-    match !found.is_empty() && found.iter().all(is_own) {
-        true => format!("https://{advertised}"),
-        false => local.to_owned(),
+    if !found.is_empty() && found.iter().all(is_own) {
+        format!("https://{advertised}")
+    } else {
+        local.to_owned()
     }
 }
 

@@ -45,7 +45,9 @@ pub(super) async fn read_files(
     let found = server.data_dir.join("pki").exists().then(open_pki);
     let found = found.transpose()?;
     let has_log = server.data_dir.join(skiff_store::DIR).exists();
-    if let Some(pki) = found.as_ref().filter(|_| has_log) {
+    if let Some(pki) = found.as_ref()
+        && has_log
+    {
         joining::check_restart(&server.data_dir, &server.join, record, pki).await?;
     }
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());

@@ -161,7 +161,9 @@ impl Journal {
         let mut is_failing = false;
         loop {
             let error = self.erase(&state()).await.err();
-            if let Some(error) = error.as_ref().filter(|_| !is_failing) {
+            if let Some(error) = error.as_ref()
+                && !is_failing
+            {
                 tracing::warn!(%error, "cannot erase versions from the journal; will retry");
             }
             is_failing = error.is_some();

@@ -43,8 +43,7 @@ impl StateAt {
     /// The total size of all objects.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        let bodies = self.state.objects().map(|object| object.body().len() as u64);
-        bodies.sum()
+        self.state.objects().map(|object| object.body().len() as u64).sum()
     }
 
     /// Encodes the state as a sequence of whole frames. The same state always gives the same frames.

@@ -42,7 +42,7 @@ pub(crate) fn to_v1(value: &mut Value) {
         carried.extend(spec.remove_entry("metrics").filter(|_| !fits_v1));
         spec.extend(target.map(|(_, percent)| (TARGET.to_owned(), percent)));
     }
-    let meta = value.get_mut("metadata").filter(|_| !carried.is_empty());
+    let meta = if carried.is_empty() { None } else { value.get_mut("metadata") };
     if let Some(annotations) = meta.and_then(|meta| map_at(meta, "annotations")) {
         annotations.insert(V2_FIELDS.into(), Value::from(carried).to_string().into());
     }
@@ -77,9 +77,10 @@ fn take_carried(value: &mut Value) -> Option<Value> {
     spec.conform(&mut carried).ok()?;
     let is_alone = at(value, "/metadata/annotations").as_object()?.len() == 1;
     let meta = map_at(value, "metadata")?;
-    match is_alone {
-        true => meta.remove("annotations"),
-        false => meta.get_mut("annotations")?.as_object_mut()?.remove(V2_FIELDS),
+    if is_alone {
+        meta.remove("annotations")
+    } else {
+        meta.get_mut("annotations")?.as_object_mut()?.remove(V2_FIELDS)
     };
     Some(carried)
 }

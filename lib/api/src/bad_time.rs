@@ -46,9 +46,10 @@ impl BadTime {
     pub fn sum(&self, now: Millis) -> Duration {
         let before = Duration::from_millis(self.sum_millis);
         let elapsed = now.since(Millis(self.changed_millis));
-        match self.is_bad {
-            true => before.saturating_add(elapsed),
-            false => before.saturating_sub(elapsed / RECOVERY_DIVISOR),
+        if self.is_bad {
+            before.saturating_add(elapsed)
+        } else {
+            before.saturating_sub(elapsed / RECOVERY_DIVISOR)
         }
     }
 

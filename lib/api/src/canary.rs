@@ -69,7 +69,7 @@ impl Auto {
                 service,
             },
             settings: Settings::read(get),
-            status: status.filter(|_| !is_another),
+            status: if is_another { None } else { status },
         })
     }
 

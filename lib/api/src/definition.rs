@@ -161,8 +161,9 @@ impl Definition {
     ) -> Option<&Structure> {
         let read = || {
             let value = source();
-            let versions = json::items(&value, "/spec/versions").iter();
-            let schemas = versions.map(|version| json::at(version, "/schema/openAPIV3Schema"));
+            let schemas = json::items(&value, "/spec/versions")
+                .iter()
+                .map(|version| json::at(version, "/schema/openAPIV3Schema"));
             schemas.cloned().map(Structure::new).collect()
         };
         self.structures.get_or_init(read).get(version)

@@ -38,8 +38,8 @@ pub fn written(spec: &Value) -> impl Iterator<Item = (&Value, Data)> {
             Some(claim) => Data::Claim(claim.to_owned()),
             None => Data::HostPath(at(volume, "/hostPath/path").as_str()?.into()),
         };
-        let containers = items(spec, "/initContainers").iter();
-        containers
+        items(spec, "/initContainers")
+            .iter()
             .chain(items(spec, "/containers"))
             .flat_map(|container| items(container, "/volumeMounts"))
             .any(|mount| text(mount, "/name") == text(volume, "/name") && !flag(mount, "/readOnly"))

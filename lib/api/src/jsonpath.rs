@@ -83,9 +83,10 @@ impl Path {
     /// Same as [`Path::parse`].
     pub fn parse_relaxed(text: &str) -> Result<Self, PathError> {
         let bare = text.trim_start_matches('{').trim_end_matches('}');
-        match bare.starts_with(['.', '[', '$', '@']) {
-            true => Self::parse(text),
-            false => Self::parse(&format!(".{bare}")),
+        if bare.starts_with(['.', '[', '$', '@']) {
+            Self::parse(text)
+        } else {
+            Self::parse(&format!(".{bare}"))
         }
     }
 
@@ -153,8 +154,7 @@ impl PathSegment {
             Self::Where { path, equal, wanted } => {
                 let has_match =
                     |item: &Value| path.find(item).iter().any(|found| loosely_equal(found, wanted));
-                let items = children(value).into_iter();
-                items.filter(|item| has_match(item) == *equal).collect()
+                children(value).into_iter().filter(|item| has_match(item) == *equal).collect()
             }
             Self::Has(path) => {
                 children(value).into_iter().filter(|item| !path.find(item).is_empty()).collect()

@@ -30,6 +30,5 @@ pub fn count(text: &str) -> Option<usize> {
 /// Reads the value of [`ADDRESSES`].
 #[must_use]
 pub fn addresses(text: &str) -> Vec<Ipv4Addr> {
-    let listed = text.split(',').take(COUNT_MAX);
-    listed.filter_map(|address| address.parse().ok()).collect()
+    text.split(',').take(COUNT_MAX).filter_map(|address| address.parse().ok()).collect()
 }

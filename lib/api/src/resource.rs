@@ -82,8 +82,7 @@ impl Resource {
     /// One resource for each version that a CustomResourceDefinition serves.
     pub fn defined_by(definition: &Object) -> impl Iterator<Item = Self> {
         definition.definition().into_iter().flat_map(|defined| {
-            let versions = defined.versions.iter().enumerate();
-            let served = versions.filter(|(_, version)| version.served);
+            let served = defined.versions.iter().enumerate().filter(|(_, version)| version.served);
             served.map(|(place, _)| Self {
                 kind: defined.kind,
                 source: DefinedIn::Definition(definition.clone(), place),
@@ -317,9 +316,10 @@ impl Resource {
     /// Translates a field selector's path to the stored name: `regarding.name` becomes `involvedObject.name`.
     #[must_use]
     pub fn stored_path(&self, path: &str) -> String {
-        let mut renamed = self.renamed().iter();
-        let found =
-            renamed.find_map(|(stored, own)| Some([*stored, path.strip_prefix(own)?].concat()));
+        let found = self
+            .renamed()
+            .iter()
+            .find_map(|(stored, own)| Some([*stored, path.strip_prefix(own)?].concat()));
         found.unwrap_or_else(|| path.to_owned())
     }
 
@@ -332,7 +332,10 @@ impl Resource {
 
     /// Converts a value of this version to another version of the kind.
     pub fn convert(&self, value: &mut Value, to: &Self) {
-        let Some(fields) = value.as_object_mut().filter(|_| self != to) else {
+        if self == to {
+            return;
+        }
+        let Some(fields) = value.as_object_mut() else {
             return;
         };
         let back = self.renamed().iter().map(|(stored, own)| (*own, *stored));

@@ -22,8 +22,10 @@ pub fn view(node: &Value) -> Value {
         .filter(|(name, _)| name.starts_with("network.skiff.io/") || *name == BACK_WITHIN)
         .map(|(name, value)| (name.to_owned(), value.clone()))
         .collect();
-    let addresses = items(node, "/status/addresses").iter();
-    let addresses = Vec::from_iter(addresses.filter(|one| text(one, "/type") != "Hostname"));
+    let addresses: Vec<_> = items(node, "/status/addresses")
+        .iter()
+        .filter(|one| text(one, "/type") != "Hostname")
+        .collect();
     let ready = condition(node, "Ready")
         .map(|ready| json!({"type": "Ready", "status": text(ready, "/status")}));
     json!({

@@ -253,8 +253,7 @@ impl Kind {
     pub fn schema(self) -> Type<'static> {
         static TYPES: LazyLock<HashMap<Kind, Type<'static>>> = LazyLock::new(|| {
             let of = |info: &KindInfo| of(&info.api_version(), info.name);
-            let all = Kind::all().filter_map(|kind| Some((kind, of(kind.info())?)));
-            all.collect()
+            Kind::all().filter_map(|kind| Some((kind, of(kind.info())?))).collect()
         });
         TYPES.get(&self).copied().unwrap_or_else(Type::any)
     }

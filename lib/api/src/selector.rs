@@ -379,7 +379,7 @@ mod tests {
                 return false;
             };
             let letters = |text: &str| text.replace(['\\', ',', '='], "");
-            let formatted = Vec::from_iter(selector.0.iter().map(format)).join(",");
+            let formatted = selector.0.iter().map(format).collect::<Vec<_>>().join(",");
             assert_eq!(letters(&formatted), letters(damaged));
             assert_eq!(FieldSelector::parse(&formatted), Ok(selector));
             true

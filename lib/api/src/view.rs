@@ -349,8 +349,8 @@ impl ServiceView {
 impl PodView {
     fn read(pod: &Value) -> Self {
         let ready = condition(pod, "Ready");
-        let tolerations = items(field(pod, "spec", "tolerations")).map(Toleration::read);
-        let tolerations: Vec<Toleration> = tolerations.collect();
+        let tolerations: Vec<Toleration> =
+            items(field(pod, "spec", "tolerations")).map(Toleration::read).collect();
         let node = text(field(pod, "spec", "nodeName"));
         let hostname = non_empty_text(field(pod, "spec", "hostname"));
         let requests = Requests::of_pod(&pod["spec"]);

@@ -50,11 +50,12 @@ fn register_kind(group: &str, version: &str, resource: &Value) -> Option<Kind> {
     {
         return None;
     }
-    let parts = items(resource, "/subresources").iter();
-    let parts = parts.filter_map(|part| match text(part, "/subresource") {
-        "status" => Some(Subresource::Status),
-        "scale" => Some(Subresource::Scale),
-        _ => None,
+    let parts = items(resource, "/subresources").iter().filter_map(|part| {
+        match text(part, "/subresource") {
+            "status" => Some(Subresource::Status),
+            "scale" => Some(Subresource::Scale),
+            _ => None,
+        }
     });
     Kind::custom(&CustomKind {
         group,

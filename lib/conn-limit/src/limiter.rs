@@ -236,8 +236,7 @@ impl Inner {
         let now_ms = self.now_ms();
         let mut pools = self.pools();
         let idle = |pool: &Pool<Arc<SlotState>>, first, next| -> Vec<Id> {
-            let members = pool.iter();
-            let idle = members.filter(|(_, slot)| slot.is_overdue(now_ms, first, next));
+            let idle = pool.iter().filter(|(_, slot)| slot.is_overdue(now_ms, first, next));
             idle.map(|(id, _)| id).collect()
         };
         for id in idle(&pools.unauthenticated, timeouts.first, timeouts.unauthenticated) {

@@ -27,7 +27,8 @@ fn manifest(record: &Record) -> String {
         format!(r#"{{"mediaType":"{kind}","digest":"{digest}","size":{size}}}"#)
     };
     let config = describe(CONFIG, &record.config);
-    let layers = Vec::from_iter(record.layers.iter().map(|layer| describe(LAYER, layer))).join(",");
+    let layers =
+        record.layers.iter().map(|layer| describe(LAYER, layer)).collect::<Vec<_>>().join(",");
     format!(
         r#"{{"schemaVersion":2,"mediaType":"{MANIFEST}","config":{config},"layers":[{layers}]}}"#
     )
@@ -56,7 +57,8 @@ pub fn archive(
     open: &dyn Fn(&Blob) -> io::Result<Reader>,
 ) -> io::Result<Reader> {
     let mut tar = Tar::default();
-    for blob in BTreeSet::from_iter(record.layers.iter().skip(present).chain([&record.config])) {
+    for blob in record.layers.iter().skip(present).chain([&record.config]).collect::<BTreeSet<_>>()
+    {
         tar.add(&path(&blob.digest), blob.size, open(blob)?)?;
     }
     let manifest = manifest(record);
@@ -64,7 +66,7 @@ pub fn archive(
     let names = json!({"io.containerd.image.name": qualified(&record.name)});
     let entry =
         json!({"mediaType": MANIFEST, "digest": id, "size": manifest.len(), "annotations": names});
-    let layers = Vec::from_iter(record.layers.iter().map(|layer| path(&layer.digest)));
+    let layers: Vec<_> = record.layers.iter().map(|layer| path(&layer.digest)).collect();
     let classic = json!([{"Config": path(&record.config.digest), "RepoTags": [record.name], "Layers": layers}]);
     tar.add_text(&path(&id), manifest)?;
     tar.add_text("oci-layout", json!({"imageLayoutVersion": "1.0.0"}).to_string())?;

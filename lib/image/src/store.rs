@@ -120,8 +120,11 @@ impl Store {
         let blobs = self.blobs()?;
         let read = |digest: Digest| self.record(&digest);
         let is_complete = |record: &Record| record.blobs().all(|blob| blobs.contains(&blob.digest));
-        let all = digests(&self.0.join(RECORDS))?.into_iter().filter_map(read);
-        Ok(all.filter(is_complete).collect())
+        Ok(digests(&self.0.join(RECORDS))?
+            .into_iter()
+            .filter_map(read)
+            .filter(is_complete)
+            .collect())
     }
 
     /// The images that were added at least this long ago.
@@ -143,7 +146,7 @@ impl Store {
     pub fn remove(&self, record: &Record) -> io::Result<()> {
         self.remove_blob(&record.config.digest)?;
         let others = self.images()?;
-        let used = BTreeSet::from_iter(others.iter().flat_map(Record::blobs));
+        let used: BTreeSet<_> = others.iter().flat_map(Record::blobs).collect();
         let mut unused = record.layers.iter().filter(|layer| !used.contains(layer));
         unused.try_for_each(|layer| self.remove_blob(&layer.digest))
     }
@@ -151,7 +154,7 @@ impl Store {
     /// A temporary directory with hard links to the blobs of these images, which it verifies.
     pub fn export(&self, records: &[Record]) -> io::Result<TempDir> {
         let directory = TempDir::new_in(self.directory(SCRATCH)?)?;
-        for blob in BTreeSet::from_iter(records.iter().flat_map(Record::blobs)) {
+        for blob in records.iter().flat_map(Record::blobs).collect::<BTreeSet<_>>() {
             if !self.scrub(blob)? {
                 return Err(crate::blob::invalid(format!(
                     "the copy of {} was damaged",
@@ -168,7 +171,7 @@ impl Store {
 
     /// Stores these images from a directory that [`Self::export`] has made.
     pub fn import(&self, directory: &Path, records: &[Record]) -> io::Result<()> {
-        for blob in BTreeSet::from_iter(records.iter().flat_map(Record::blobs)) {
+        for blob in records.iter().flat_map(Record::blobs).collect::<BTreeSet<_>>() {
             let path = directory.join(blob.digest.to_string());
             if !fs::symlink_metadata(&path)?.is_file() {
                 return Err(crate::blob::invalid(format!("{} is not a regular file", blob.digest)));

@@ -26,7 +26,10 @@ pub fn is_alias(name: &str) -> bool {
 #[must_use]
 pub fn read(meta: &ObjectMeta) -> Vec<Arc<str>> {
     let list = meta.annotations.as_ref().and_then(|all| all.get(ALIASES));
-    let names = list.into_iter().flat_map(|list| list.split(','));
-    let names = names.map(str::trim).filter(|name| is_alias(name));
+    let names = list
+        .into_iter()
+        .flat_map(|list| list.split(','))
+        .map(str::trim)
+        .filter(|name| is_alias(name));
     names.take(ALIASES_MAX).map(|name| name.to_ascii_lowercase().into()).collect()
 }

@@ -149,8 +149,8 @@ impl Options {
         };
         let options: Self = serde_json::from_str(text)
             .map_err(|why| format!("the annotation {ANNOTATION} is invalid: {why}"))?;
-        let names = options.own_names.iter().chain(&options.node_names);
-        let mut names = names.chain(&options.hostname);
+        let mut names =
+            options.own_names.iter().chain(&options.node_names).chain(&options.hostname);
         if let Some(name) = names.find(|name| !crate::alias::is_alias(name)) {
             return Err(format!("the annotation {ANNOTATION} has the invalid host name {name:?}"));
         }

@@ -27,8 +27,7 @@ pub trait AnyObject {
 
     /// The entry of `status.conditions` that has this type.
     fn condition(&self, of_type: &str) -> Option<&Condition> {
-        let mut all = self.status_conditions().iter();
-        all.find(|condition| condition.type_() == of_type)
+        self.status_conditions().iter().find(|condition| condition.type_() == of_type)
     }
 
     /// Whether the condition of this type is `True`.
@@ -127,8 +126,7 @@ impl PodSpec {
 
     /// The init containers, the containers and the ephemeral containers, in the order in which they start.
     pub fn all_containers(&self) -> impl Iterator<Item = &Container> + Clone {
-        let regular = self.init_containers().iter().chain(self.containers());
-        regular.chain(self.ephemeral_containers())
+        self.init_containers().iter().chain(self.containers()).chain(self.ephemeral_containers())
     }
 }
 

@@ -171,7 +171,7 @@ mod tests {
         const HEAD: &str = "| Key | On | Value | Default | Effect |\n|---|---|---|---|---|\n";
         let mut table = HEAD.to_owned();
         for setting in ALL {
-            let kinds = Vec::from_iter(setting.kinds().iter().map(|kind| kind.info().name));
+            let kinds: Vec<_> = setting.kinds().iter().map(|kind| kind.info().name).collect();
             let kinds = kinds.join(", ").replace("PersistentVolumeClaim", "Claim");
             let cells = setting.reference().join(" | ");
             writeln!(table, "| `{}` | {kinds} | {cells} |", setting.key()).unwrap();

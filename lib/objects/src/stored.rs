@@ -21,8 +21,7 @@ pub trait Parse {
     /// The entry of `status.conditions` that has this type.
     fn parse_condition(&self, of_type: &str) -> Option<Condition> {
         let status = self.parse_status::<PodStatus>();
-        let mut all = status.conditions().iter();
-        all.find(|condition| condition.type_() == of_type).cloned()
+        status.conditions().iter().find(|condition| condition.type_() == of_type).cloned()
     }
 
     /// Whether the condition of this type is `True`.

@@ -61,8 +61,7 @@ impl TextMap {
 
     /// The keys with their JSON. A quantity in a manifest may be a number.
     pub fn entries(&self) -> impl Iterator<Item = (&str, &Value)> + Clone {
-        let entries = self.0.as_object().into_iter().flatten();
-        entries.map(|(key, value)| (key.as_str(), value))
+        self.0.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), value))
     }
 
     /// The number of keys.

@@ -71,7 +71,12 @@ impl Index {
     /// Snapshots must be listed before this call: a concurrent backup writes packs, then the index, then its snapshot.
     pub(crate) fn load(repository: &Repository<'_>) -> io::Result<Self> {
         let files = repository.list(Kind::Index)?;
-        let packs = BTreeMap::from_iter(repository.storage.list(Kind::Pack)?).into_iter();
+        let packs = repository
+            .storage
+            .list(Kind::Pack)?
+            .into_iter()
+            .collect::<BTreeMap<_, _>>()
+            .into_iter();
         let mut index = Self {
             table: Table::new(repository.scratch)?,
             packs: packs.map(|(id, size)| Stored { id, size, listed_in: None }).collect(),
@@ -195,7 +200,7 @@ impl Located {
 
 pub(crate) fn read_header(repository: &Repository<'_>, id: Id, size: u64) -> io::Result<Pack> {
     let end = |bytes: usize| {
-        let offset = size.checked_sub(bytes as u64).filter(|_| bytes < FILE_MAX / 2);
+        let offset = if bytes < FILE_MAX / 2 { size.checked_sub(bytes as u64) } else { None };
         repository.read_pack(id, Some((offset.ok_or_else(pack::truncated)?, bytes as u64)))
     };
     let blobs = pack::read_header(&end(pack::header_bytes(&end(4)?)?)?, &repository.cipher)?;

@@ -71,13 +71,12 @@ impl Repository<'_> {
 
     /// Removes every lock, however new.
     pub(crate) fn remove_locks(&self) -> io::Result<()> {
-        let mut locks = self.list(Kind::Lock)?.into_iter();
-        locks.try_for_each(|lock| self.remove(Kind::Lock, lock.id))
+        self.list(Kind::Lock)?.into_iter().try_for_each(|lock| self.remove(Kind::Lock, lock.id))
     }
 
     /// Removes stale locks until one fails. The oldest go first, because a bucket may protect objects for some time.
     fn clean_up(&self, compatible: Compatible) {
-        let mut stale = Vec::from_iter(compatible);
+        let mut stale: Vec<_> = compatible.into_iter().collect();
         stale.retain(|(_, time)| age_seconds(*time) > STALE_SECONDS);
         stale.sort_unstable_by_key(|(_, time)| *time);
         for (id, _) in stale.into_iter().take(CLEANUP_MAX) {
@@ -142,9 +141,10 @@ impl Repository<'_> {
     /// Fails unless the lock has been held without interruption. Also waits for the upload of the last pack.
     pub(crate) fn confirm_lock(&self) -> io::Result<()> {
         let own = self.held.get().map(|held| held.id);
-        match self.storage.list(Kind::Lock)?.iter().any(|(id, _)| Some(*id) == own) {
-            true => Ok(()),
-            false => Err(busy("the lock on the repository has expired or was removed")),
+        if self.storage.list(Kind::Lock)?.iter().any(|(id, _)| Some(*id) == own) {
+            Ok(())
+        } else {
+            Err(busy("the lock on the repository has expired or was removed"))
         }
     }
 

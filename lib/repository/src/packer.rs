@@ -64,9 +64,10 @@ impl<'a> Packer<'a> {
 
     pub(crate) fn add_chunk(&mut self, id: Id, chunk: &[u8]) -> io::Result<Blob> {
         let compressed = self.compressor.compress(chunk)?;
-        let (stored, plain_length) = match compressed.len() < chunk.len() {
-            true => (&*compressed, Some(length(chunk.len())?)),
-            false => (chunk, None),
+        let (stored, plain_length) = if compressed.len() < chunk.len() {
+            (&*compressed, Some(length(chunk.len())?))
+        } else {
+            (chunk, None)
         };
         self.add(BlobType::Data, id, plain_length, &mut |pack| pack.write_all(stored))
     }
@@ -133,9 +134,10 @@ impl<'a> Packer<'a> {
         pack.blobs.push(blob);
         // Packs of trees are small, because they are always downloaded whole.
         let full = if blob.kind == BlobType::Tree { PACK_BYTES / 4 } else { PACK_BYTES };
-        match pack.bytes.len() >= full || pack.blobs.len() >= BLOBS_MAX {
-            true => self.store(blob.kind),
-            false => Ok(()),
+        if pack.bytes.len() >= full || pack.blobs.len() >= BLOBS_MAX {
+            self.store(blob.kind)
+        } else {
+            Ok(())
         }
     }
 
@@ -150,18 +152,16 @@ impl<'a> Packer<'a> {
         pack.bytes.clear();
         self.stored_bytes += stored.size();
         self.list(stored)?;
-        match self.index.packs.len() >= PACKS_MAX {
-            true => self.store_index(),
-            false => Ok(()),
-        }
+        if self.index.packs.len() >= PACKS_MAX { self.store_index() } else { Ok(()) }
     }
 
     /// Lists a stored pack in the next index file.
     pub(crate) fn list(&mut self, pack: Pack) -> io::Result<()> {
         self.index.packs.push(pack);
-        match self.index.packs.iter().map(|pack| pack.blobs.len()).sum::<usize>() >= BLOBS_MAX {
-            true => self.store_index(),
-            false => Ok(()),
+        if self.index.packs.iter().map(|pack| pack.blobs.len()).sum::<usize>() >= BLOBS_MAX {
+            self.store_index()
+        } else {
+            Ok(())
         }
     }
 
@@ -214,9 +214,10 @@ impl<'a> Unpacker<'a> {
                 )?
             }
         };
-        match found == (blob.id, blob.plain_length().into()) {
-            true => Ok(()),
-            false => Err(failed(invalid("a blob does not match its id"))),
+        if found == (blob.id, blob.plain_length().into()) {
+            Ok(())
+        } else {
+            Err(failed(invalid("a blob does not match its id")))
         }
     }
 

@@ -101,9 +101,10 @@ pub(crate) fn unlock(
 
 fn find_key(storage: &dyn Storage, password: &str, config: Option<&[u8]>) -> io::Result<MasterKey> {
     let files = storage.list(Kind::Key)?;
-    let mut failure = match files.is_empty() {
-        true => invalid("the repository's key files are missing"),
-        false => io::Error::new(ErrorKind::PermissionDenied, "wrong password"),
+    let mut failure = if files.is_empty() {
+        invalid("the repository's key files are missing")
+    } else {
+        io::Error::new(ErrorKind::PermissionDenied, "wrong password")
     };
     for (id, _) in files.into_iter().take(KEYS_MAX) {
         let file = download(storage, Kind::Key, id);
@@ -150,9 +151,10 @@ fn complete(
 ) -> io::Result<Vec<u8>> {
     let missing = || io::Error::new(ErrorKind::NotFound, format!("{name} is missing"));
     let bytes = if_exists(read)?.ok_or_else(missing)?;
-    match part.is_none_or(|(_, length)| length == bytes.len() as u64) {
-        true => Ok(bytes),
-        false => Err(damaged(name, &truncated())),
+    if part.is_none_or(|(_, length)| length == bytes.len() as u64) {
+        Ok(bytes)
+    } else {
+        Err(damaged(name, &truncated()))
     }
 }
 
@@ -162,9 +164,10 @@ pub(crate) fn download(storage: &dyn Storage, kind: Kind, id: Id) -> io::Result<
 }
 
 pub(crate) fn check_name(kind: Kind, id: Id, bytes: &[u8]) -> io::Result<()> {
-    match Id::of(bytes) == id {
-        true => Ok(()),
-        false => Err(damaged(Name::File(kind, id), &"its checksum does not match")),
+    if Id::of(bytes) == id {
+        Ok(())
+    } else {
+        Err(damaged(Name::File(kind, id), &"its checksum does not match"))
     }
 }
 
@@ -235,7 +238,7 @@ impl<'a> Repository<'a> {
 
     /// Lists index, snapshot or lock files by id, and drops the others from the cache.
     pub(crate) fn list(&self, kind: Kind) -> io::Result<Vec<Fetch>> {
-        let sizes = BTreeMap::from_iter(self.storage.list(kind)?);
+        let sizes: BTreeMap<_, _> = self.storage.list(kind)?.into_iter().collect();
         if let Some(cache) = &self.cache {
             for (id, _) in cache.list(kind).unwrap_or_default() {
                 if !sizes.contains_key(&id) {

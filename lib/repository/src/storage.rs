@@ -192,8 +192,7 @@ impl Directory {
         for dir in [&*drafts, parent] {
             if !dir.try_exists()? {
                 DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-                let mut above = dir.ancestors().skip(1).take(3);
-                above.try_for_each(|dir| File::open(dir)?.sync_all())?;
+                dir.ancestors().skip(1).take(3).try_for_each(|dir| File::open(dir)?.sync_all())?;
             }
         }
         for draft in fs::read_dir(&drafts)?.flatten() {
@@ -226,9 +225,10 @@ impl Directory {
 
     pub(crate) fn list(&self, kind: Kind) -> io::Result<Vec<(Id, u64)>> {
         let (top, mut files) = (self.0.join(kind.directory()), Vec::new());
-        let dirs = match kind == Kind::Pack {
-            true => (0..=u8::MAX).map(|byte| top.join(format!("{byte:02x}"))).collect(),
-            false => vec![top],
+        let dirs = if kind == Kind::Pack {
+            (0..=u8::MAX).map(|byte| top.join(format!("{byte:02x}"))).collect()
+        } else {
+            vec![top]
         };
         for dir in dirs {
             for entry in if_exists(fs::read_dir(dir))?.into_iter().flatten() {

@@ -93,8 +93,9 @@ pub(crate) fn too_deep() -> io::Error {
 
 /// Replaces the error of writing to an agent that has given up with the agent's reason.
 pub(crate) fn explain(error: io::Error, from: &mut dyn Read) -> io::Error {
-    match matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
-        true => receive(from).err().unwrap_or(error),
-        false => error,
+    if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) {
+        receive(from).err().unwrap_or(error)
+    } else {
+        error
     }
 }

@@ -105,10 +105,7 @@ impl Storage for Server {
     fn access(&self, access: Access, body: &[u8]) -> io::Result<Vec<u8>> {
         self.request(&Request::Access(access), body)?;
         self.is_uploading.set(matches!(access, Access::Put(Name::File(Kind::Pack, _))));
-        match self.is_uploading.get() {
-            true => Ok(Vec::new()),
-            false => self.response(),
-        }
+        if self.is_uploading.get() { Ok(Vec::new()) } else { self.response() }
     }
 
     fn fetch(&self, batch: &[Fetch]) -> io::Result<Vec<io::Result<Vec<u8>>>> {

@@ -102,13 +102,13 @@ fn hostile_frames_end_the_connection() {
 #[test]
 fn headers_are_read_beyond_the_window_of_zlib() {
     let ids = (1..5000).step_by(2);
-    let mut bytes =
-        Vec::from_iter(ids.clone().flat_map(|id| syn_stream(id, BLOCKS[usize::from(id > 1)])));
+    let mut bytes: Vec<_> =
+        ids.clone().flat_map(|id| syn_stream(id, BLOCKS[usize::from(id > 1)])).collect();
     bytes.extend(b"\0\0\0\x03\x01\0\0\x01a");
     let opened = ids.map(|id| Event::Open(id, [("streamtype".into(), "text/plain".into())].into()));
     assert_eq!(
         by_spdy(&bytes).0,
-        Vec::from_iter(opened.chain([Event::Data(3, "a".into()), Event::Fin(3)]))
+        opened.chain([Event::Data(3, "a".into()), Event::Fin(3)]).collect::<Vec<_>>()
     );
 }
 
@@ -137,10 +137,10 @@ async fn a_dead_peer_is_found_without_reading() {
 proptest! {
     #[test]
     fn a_server_reads_what_a_client_wrote(length in 0..3 * PIECE_MAX) {
-        let data = Bytes::from_iter((0..251).cycle().take(length));
+        let data = (0..251).cycle().take(length).collect::<Bytes>();
         let (pieces, error) = by_websocket(&[Client.on_channel((7, data.clone())), Client.close()].concat());
         prop_assert!(error.is_none() && pieces.iter().all(|(on, piece)| *on == 7 && piece.len() <= PIECE_MAX));
-        prop_assert_eq!(Bytes::from_iter(pieces.into_iter().flat_map(|(_, piece)| piece)), data);
+        prop_assert_eq!(pieces.into_iter().flat_map(|(_, piece)| piece).collect::<Bytes>(), data);
     }
 }
 
@@ -153,8 +153,10 @@ fn assert_damage_is_contained<T: PartialEq + std::fmt::Debug>(
 ) {
     let valid = frames.concat();
     assert_eq!(read(&valid).1, None);
-    let prefixes = (0..=frames.len()).map(|count| frames[..count].concat());
-    let prefixes = Vec::from_iter(prefixes.map(|bytes| (read(&bytes).0, bytes)));
+    let prefixes: Vec<_> = (0..=frames.len())
+        .map(|count| frames[..count].concat())
+        .map(|bytes| (read(&bytes).0, bytes))
+        .collect();
     let cases = Cases { count: 600, deep_percent: 50 };
     cases.bytes(&valid, |damaged| {
         let (found, error) = read(damaged);

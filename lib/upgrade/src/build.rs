@@ -76,7 +76,7 @@ pub fn sha256(path: &Path) -> io::Result<String> {
 #[must_use]
 pub fn id_of(sha256: &str) -> Option<&str> {
     let is_hash = sha256.len() == 2 * SHA256.output_len() && is_hex(sha256);
-    sha256.get(..BUILD_ID_LENGTH).filter(|_| is_hash)
+    if is_hash { sha256.get(..BUILD_ID_LENGTH) } else { None }
 }
 
 /// Whether `text` is a well-formed build id, and therefore safe as a file name.

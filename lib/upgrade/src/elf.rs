@@ -70,7 +70,7 @@ pub(crate) fn check(path: &Path) -> Result<(), ElfError> {
 }
 
 fn parse(head: &[u8], found: u64) -> Result<String, ElfError> {
-    let machine = number(head, 18, 2).filter(|_| head.starts_with(MAGIC));
+    let machine = if head.starts_with(MAGIC) { number(head, 18, 2) } else { None };
     let (machine, expected) = machine.zip(end(head)).ok_or(ElfError::NotExecutable)?;
     if found < expected {
         return Err(ElfError::Truncated { found, expected });

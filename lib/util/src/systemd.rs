@@ -59,9 +59,9 @@ pub fn inherit_sockets() {
 /// systemd, so call it before [`listen`]: an old socket may overlap a new address.
 pub fn keep_only(addresses: &[SocketAddr]) {
     let mut sockets = sockets();
-    let inherited = std::mem::take(&mut sockets.inherited).into_iter();
-    let (wanted, stale): (Vec<_>, Vec<_>) =
-        inherited.partition(|(address, _)| addresses.contains(address));
+    let (wanted, stale): (Vec<_>, Vec<_>) = std::mem::take(&mut sockets.inherited)
+        .into_iter()
+        .partition(|(address, _)| addresses.contains(address));
     sockets.has_inherited = !wanted.is_empty();
     sockets.inherited = wanted;
     if is_service() {

@@ -68,8 +68,8 @@ mod tests {
         let key = key.unwrap();
         let (_, shown) = X509Certificate::from_der(&key.cert[0]).unwrap();
         // RFC 8737, 3: a critical extension with the digest as an octet string.
-        let mut extensions = shown.extensions().iter();
-        let found = extensions.find(|one| one.oid.to_id_string() == "1.3.6.1.5.5.7.1.31");
+        let found =
+            shown.extensions().iter().find(|one| one.oid.to_id_string() == "1.3.6.1.5.5.7.1.31");
         let found = found.unwrap();
         let expected = digest(&SHA256, b"token.key");
         assert!(found.critical && found.value.ends_with(expected.as_ref()));

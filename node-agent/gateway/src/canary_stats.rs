@@ -49,8 +49,11 @@ impl CanaryStats {
 
 impl Tally {
     fn counts(&self) -> Counts {
-        let counts = self.latency.iter().zip(0..);
-        let counts = counts.map(|(count, bucket)| (bucket, count.load(Ordering::Relaxed)));
+        let counts = self
+            .latency
+            .iter()
+            .zip(0..)
+            .map(|(count, bucket)| (bucket, count.load(Ordering::Relaxed)));
         Counts {
             errors: self.errors.load(Ordering::Relaxed),
             latency: counts.filter(|(_, count)| *count > 0).collect(),

@@ -108,9 +108,12 @@ impl Gateway {
     /// The bound addresses, with the admin address last.
     #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddr> {
-        let fronts = self.fronts.iter().map(|front| &front.listener);
-        let all = fronts.chain(&self.admin);
-        all.filter_map(|one| one.local_addr().ok()).collect()
+        self.fronts
+            .iter()
+            .map(|front| &front.listener)
+            .chain(&self.admin)
+            .filter_map(|one| one.local_addr().ok())
+            .collect()
     }
 
     /// Responds with 503 until the future is dropped. For a caller that cannot run the gateway yet.
@@ -179,8 +182,8 @@ impl Gateway {
                 ready = is_ready.wait_for(|ready| *ready) => if ready.is_err() { return },
                 never = reject(&self.fronts) => match never {},
             }
-            let fronts = self.fronts.into_iter();
-            let accept_loops = fronts.map(|front| workers.accept_loop(front, &stop));
+            let accept_loops =
+                self.fronts.into_iter().map(|front| workers.accept_loop(front, &stop));
             futures_util::future::join_all(accept_loops).await;
         };
         tokio::select! {

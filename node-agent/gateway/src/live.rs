@@ -55,7 +55,7 @@ impl LiveRoute {
         let canary = self.route.canary.as_ref()?;
         let both = (1..100).contains(&canary.weight_percent);
         let has = |upstream: &Option<Arc<Upstream>>| {
-            let upstream = upstream.as_ref().filter(|_| both);
+            let upstream = if both { upstream.as_ref() } else { None };
             upstream.is_some_and(|upstream| upstream.has(endpoint))
         };
         if has(&self.canary) {
@@ -102,8 +102,8 @@ impl LiveTable {
     /// Builds the state for a new table. Reuses the upstreams, counters and limiters that are still needed.
     pub(crate) fn next(&self, table: Table, catalog: &Catalog, workers: usize, now: Tick) -> Self {
         let mut next = Self { outcomes: self.next_outcomes(&table), ..Self::default() };
-        let known = self.routes.iter().map(|live| &live.stats);
-        let known: HashMap<_, _> = known.map(|stats| (&stats.label, stats)).collect();
+        let known: HashMap<_, _> =
+            self.routes.iter().map(|live| &live.stats).map(|stats| (&stats.label, stats)).collect();
         for route in &table.routes {
             let mut upstream = |backend: &Backend| {
                 let all = next.upstreams.entry(backend.clone());
@@ -119,13 +119,17 @@ impl LiveTable {
             };
             let stable = route.backend.as_ref().ok().map(&mut upstream);
             let canary = route.canary.as_ref().map(|one| upstream(&one.backend));
-            let limiters = route.settings.rates.iter().map(|&rate| {
-                let key = (route.ingress.clone(), rate);
-                let known = self.limiters.get(&key).cloned();
-                let limiter = || known.unwrap_or_else(|| Arc::new(Limiter::new(rate)));
-                Arc::clone(next.limiters.entry(key).or_insert_with(limiter))
-            });
-            let limiters = limiters.collect();
+            let limiters = route
+                .settings
+                .rates
+                .iter()
+                .map(|&rate| {
+                    let key = (route.ingress.clone(), rate);
+                    let known = self.limiters.get(&key).cloned();
+                    let limiter = || known.unwrap_or_else(|| Arc::new(Limiter::new(rate)));
+                    Arc::clone(next.limiters.entry(key).or_insert_with(limiter))
+                })
+                .collect();
             let canary_stats = self.canary_stats(route, &mut next.canary_stats_by_service);
             let stats = RouteStats::new(route);
             let stats = match known.get(&stats.label) {
@@ -152,11 +156,13 @@ impl LiveTable {
     /// The outcomes for a new table. A destination keeps its own if its routes are unchanged.
     fn next_outcomes(&self, table: &Table) -> BTreeMap<Destination, Arc<Outcomes>> {
         let before = by_destination(&self.table);
-        let all = by_destination(table).into_iter().map(|(to, routes)| {
-            let kept = self.outcomes.get(&to).filter(|_| before.get(&to) == Some(&routes));
-            (to, kept.cloned().unwrap_or_default())
-        });
-        all.collect()
+        by_destination(table)
+            .into_iter()
+            .map(|(to, routes)| {
+                let kept = self.outcomes.get(&to).filter(|_| before.get(&to) == Some(&routes));
+                (to, kept.cloned().unwrap_or_default())
+            })
+            .collect()
     }
 
     /// Forgets the outcomes of the requests to each backend of a route for which `has_changed` returns true.
@@ -177,9 +183,11 @@ impl LiveTable {
 
     /// The destinations with recent failures, those with the most first.
     pub(crate) fn failures(&self, now: Instant) -> Vec<RouteFailures> {
-        let all = self.outcomes.iter();
-        let failing = all.filter_map(|((ingress, service), of)| of.report(ingress, service, now));
-        let mut failing = Vec::from_iter(failing);
+        let mut failing: Vec<_> = self
+            .outcomes
+            .iter()
+            .filter_map(|((ingress, service), of)| of.report(ingress, service, now))
+            .collect();
         failing.sort_by_key(|record| {
             (record.last == RouteFault::Status(404), Reverse(record.failures))
         });
@@ -195,12 +203,14 @@ impl LiveTable {
                 [(Version::Stable, &live.stable), (Version::Canary, &live.canary)]
             {
                 let counted = live.stats.of(version).responses();
-                if let Some(upstream) = upstream.as_ref().filter(|_| counted.requests > 0) {
+                if let Some(upstream) = upstream.as_ref()
+                    && counted.requests > 0
+                {
                     sums.entry(upstream.backend.service.to_string()).or_default().add(counted);
                 }
             }
         }
-        let mut busiest = Vec::from_iter(sums);
+        let mut busiest: Vec<_> = sums.into_iter().collect();
         busiest.sort_unstable_by_key(|(_, counted)| Reverse(counted.requests));
         busiest.into_iter().take(SERVICES_COUNTED_MAX).collect()
     }

@@ -111,8 +111,7 @@ impl Logins {
     pub(crate) async fn check(&self, name: &Name, headers: &HeaderMap) -> Result<(), Denied> {
         let accounts = self.get(name).ok_or(Denied::NoAccounts)?;
         let (user, password) = basic_credentials(headers).ok_or(Denied::BadCredentials)?;
-        let hash = accounts.users.get(&*user).cloned();
-        let hash = hash.ok_or(Denied::BadCredentials)?;
+        let hash = accounts.users.get(&*user).cloned().ok_or(Denied::BadCredentials)?;
         let fingerprint = self.fingerprint(&password);
         if lock(&accounts.known).get(&*user) == Some(&fingerprint) {
             return Ok(());
@@ -162,7 +161,7 @@ mod tests {
     use super::*;
 
     fn headers(value: &str) -> HeaderMap {
-        HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())])
+        [(AUTHORIZATION, value.parse().unwrap())].into_iter().collect()
     }
 
     fn basic(pair: &str) -> HeaderMap {

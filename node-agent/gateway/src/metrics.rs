@@ -217,8 +217,8 @@ mod tests {
         }))
         .unwrap();
         let (table, _) = crate::route::build(&[ingress], &[]);
-        let labels = table.routes.iter().map(|route| RouteStats::new(route).label);
-        let labels: BTreeSet<_> = labels.collect();
+        let labels: BTreeSet<_> =
+            table.routes.iter().map(|route| RouteStats::new(route).label).collect();
         assert_eq!(labels.len(), 4, "{labels:?}");
     }
 }

@@ -48,9 +48,10 @@ impl Outcomes {
             &self.failures
         };
         for window in self.windows() {
-            match std::ptr::eq(window, own) {
-                true => window.failed(began, request),
-                false => window.succeeded(),
+            if std::ptr::eq(window, own) {
+                window.failed(began, request)
+            } else {
+                window.succeeded()
             }
         }
     }

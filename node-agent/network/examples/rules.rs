@@ -94,8 +94,12 @@ async fn measure() {
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.split(' ').collect();
-    let ticks = fields.get(13..17).unwrap_or_default().iter();
-    let ticks: u64 = ticks.map(|field| field.parse::<u64>().unwrap()).sum();
+    let ticks: u64 = fields
+        .get(13..17)
+        .unwrap_or_default()
+        .iter()
+        .map(|field| field.parse::<u64>().unwrap())
+        .sum();
     // `USER_HZ` is 100 on all current Linux platforms.
     Duration::from_millis(ticks * 10)
 }

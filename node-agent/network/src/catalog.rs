@@ -340,8 +340,7 @@ impl Catalog {
     pub fn nodes_after(&self, name: &Arc<str>) -> impl Iterator<Item = &Arc<Node>> {
         let later = (Bound::Excluded(Arc::clone(name)), Bound::Unbounded);
         let earlier = self.nodes.range::<_, Arc<str>>(..=Arc::clone(name));
-        let all = self.nodes.range::<_, Arc<str>>(later).chain(earlier);
-        all.map(|(_, node)| node)
+        self.nodes.range::<_, Arc<str>>(later).chain(earlier).map(|(_, node)| node)
     }
 
     /// The names of the nodes that differ from those in an earlier catalog.

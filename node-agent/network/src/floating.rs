@@ -135,8 +135,8 @@ impl Floating {
     pub async fn exchange(&self, request: Exchange) -> io::Result<ExchangeReply> {
         let Exchange { assignment, witnesses, .. } = request;
         self.witnesses.send_replace(Some((tokio::time::Instant::now(), witnesses)));
-        let wanted = assignment.addresses.iter();
-        let mut addresses: BTreeMap<_, _> = wanted.map(|address| (*address, None)).collect();
+        let mut addresses: BTreeMap<_, _> =
+            assignment.addresses.iter().map(|address| (*address, None)).collect();
         let now = (self.settings.clock)();
         self.assigned.send_if_modified(|latest| {
             let is_current = tenure::is_current(&assignment, latest, now);

@@ -182,8 +182,11 @@ impl FromStr for Mac {
 
     fn from_str(text: &str) -> Result<Self, ParseMacError> {
         let refuse = || ParseMacError(text.to_owned());
-        let octets = text.split(':').map(|part| u8::from_str_radix(part, 16));
-        let octets: Vec<u8> = octets.collect::<Result<_, _>>().map_err(|_| refuse())?;
+        let octets: Vec<u8> = text
+            .split(':')
+            .map(|part| u8::from_str_radix(part, 16))
+            .collect::<Result<_, _>>()
+            .map_err(|_| refuse())?;
         octets.try_into().map(Self).map_err(|_| refuse())
     }
 }

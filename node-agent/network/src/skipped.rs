@@ -48,9 +48,12 @@ pub fn watch() -> watch::Receiver<Skipped> {
 /// The message of the Node condition; `None` for an empty list.
 #[must_use]
 pub fn summary(all: &Skipped) -> Option<String> {
-    let named =
-        all.iter().take(NAMED_MAX).map(|((kind, name), error)| format!("{kind} {name} ({error})"));
-    let named = Vec::from_iter(named).join(", ");
+    let named = all
+        .iter()
+        .take(NAMED_MAX)
+        .map(|((kind, name), error)| format!("{kind} {name} ({error})"))
+        .collect::<Vec<_>>()
+        .join(", ");
     let more = if all.len() > NAMED_MAX { ", and others" } else { "" };
     (!all.is_empty()).then(|| format!("the agent cannot parse {named}{more}"))
 }

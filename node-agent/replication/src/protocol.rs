@@ -125,8 +125,7 @@ impl Sizes {
 
     /// The pages of data that starts at `offset`, each with its own offset.
     pub(crate) fn pages_of(self, offset: u64, data: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
-        let offsets = (offset..).step_by(self.page_bytes());
-        offsets.zip(data.chunks(self.page_bytes()))
+        (offset..).step_by(self.page_bytes()).zip(data.chunks(self.page_bytes()))
     }
 }
 
@@ -194,10 +193,8 @@ impl<D: Disk> Shared<D> {
         let is_idle = self.sync_ticks.is_none();
         if is_idle {
             self.sync_ticks = Some(0);
-            let areas: &[Area] = match self.map.begin_sync() {
-                true => &[Area::Data, Area::Checksums],
-                false => &[Area::Data],
-            };
+            let areas: &[Area] =
+                if self.map.begin_sync() { &[Area::Data, Area::Checksums] } else { &[Area::Data] };
             self.push(Action::Sync(areas));
         }
         is_idle

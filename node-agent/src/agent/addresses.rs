@@ -31,10 +31,8 @@ impl Agent {
         let is_restart = was_stopped
             && self.addresses.is_in_use()
             && !shutdown_notice::is_host_shutting_down().await;
-        let time = match is_restart {
-            true => self.config.restart_grace.min(RESTART_HOLD),
-            false => Duration::ZERO,
-        };
+        let time =
+            if is_restart { self.config.restart_grace.min(RESTART_HOLD) } else { Duration::ZERO };
         self.addresses.finish(time).await;
     }
 }

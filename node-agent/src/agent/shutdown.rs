@@ -58,7 +58,8 @@ impl Agent {
         timeout(REPORT_MAX, pods.view.wait_for(has_reported)).await.ok();
         let view = pods.view.borrow().clone();
         // Without the pods' specs, only Docker knows their grace periods.
-        if let Some(record) = self.config.note.as_ref().filter(|_| !view.desired.synced)
+        if let Some(record) = self.config.note.as_ref()
+            && !view.desired.synced
             && let Some(error) = super::cleanup::stop_containers(record).await
         {
             tracing::warn!(error, "cannot stop the pods");

@@ -94,8 +94,7 @@ pub(super) fn group<'a>(groups: &'a str, controller: &str, id: &str) -> Option<&
 
 /// The number that follows `name` in whitespace-separated text.
 pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
-    let mut words = text.split_whitespace().skip_while(|word| *word != name);
-    words.nth(1)?.parse().ok()
+    text.split_whitespace().skip_while(|word| *word != name).nth(1)?.parse().ok()
 }
 
 /// The kernel's usage counters for a machine or a container.

@@ -93,9 +93,10 @@ pub fn choose(
 ) -> Result<Vec<Device>, String> {
     let mut chosen = Vec::new();
     for (resource, amount) in wanted {
-        let free =
-            all.iter().filter(|device| device.resource == **resource && !taken.contains(device));
-        let free: Vec<&Device> = free.collect();
+        let free: Vec<&Device> = all
+            .iter()
+            .filter(|device| device.resource == **resource && !taken.contains(device))
+            .collect();
         if free.len() < *amount {
             return Err(format!(
                 "Allocate failed due to requested number of devices unavailable for {resource}. \

@@ -79,7 +79,7 @@ pub(crate) fn of_containers<'a>(
     ids: impl Iterator<Item = &'a str>,
 ) -> impl Iterator<Item = (&'a str, i32)> {
     // An id shorter than a full Docker id could match unrelated cgroups.
-    let ids = Vec::from_iter(ids.filter(|id| id.len() >= 64));
+    let ids: Vec<_> = ids.filter(|id| id.len() >= 64).collect();
     let pids = (!ids.is_empty()).then(all).into_iter().flatten();
     pids.filter_map(move |pid| {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;

@@ -128,8 +128,7 @@ pub fn all() -> Vec<AgentRecord> {
 }
 
 fn read(dir: &Path) -> Vec<AgentRecord> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| entry.path());
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut records: Vec<AgentRecord> = paths
         .filter(|path| path.extension().is_some_and(|ending| ending == "json"))
         .filter_map(|path| {

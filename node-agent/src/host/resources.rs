@@ -128,9 +128,10 @@ impl fmt::Display for AgentResources {
             self.has_rules.then(|| "nftables rules".to_owned()),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
-        match parts.is_empty() {
-            true => f.write_str("an agent record"),
-            false => f.write_str(&parts.join(", ")),
+        if parts.is_empty() {
+            f.write_str("an agent record")
+        } else {
+            f.write_str(&parts.join(", "))
         }
     }
 }

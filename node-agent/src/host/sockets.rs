@@ -73,7 +73,7 @@ fn socket(line: &str) -> Option<Socket> {
     // An address is printed as 32-bit words in the machine's byte order.
     let words = (0..4)
         .map_while(|index| u32::from_str_radix(address.get(index * 8..index * 8 + 8)?, 16).ok());
-    let bytes = Vec::from_iter(words.flat_map(u32::to_ne_bytes));
+    let bytes: Vec<_> = words.flat_map(u32::to_ne_bytes).collect();
     let ip = <[u8; 4]>::try_from(bytes)
         .map(IpAddr::from)
         .or_else(|bytes| <[u8; 16]>::try_from(bytes).map(IpAddr::from));

@@ -135,8 +135,8 @@ fn resources(read: Read<'_>, id: &str, groups: &str) -> Option<ResourceStats> {
 fn interfaces(table: &str) -> BTreeMap<String, InterfaceStats> {
     let parse = |line: &str| {
         let (name, columns) = line.split_once(':')?;
-        let columns = columns.split_whitespace().map(|column| column.parse().ok());
-        let columns: Vec<u64> = columns.collect::<Option<_>>()?;
+        let columns: Vec<u64> =
+            columns.split_whitespace().map(|column| column.parse().ok()).collect::<Option<_>>()?;
         let from = |first: usize| {
             let [bytes, packets, errors, dropped] = *columns.get(first..)?.first_chunk::<4>()?;
             Some(PacketStats { bytes, packets, errors, dropped })
@@ -148,8 +148,7 @@ fn interfaces(table: &str) -> BTreeMap<String, InterfaceStats> {
     let is_listed = |(name, stats): &(String, InterfaceStats)| {
         name == "eth0" || (name != "lo" && *stats != InterfaceStats::default())
     };
-    let all = table.lines().filter_map(parse);
-    all.filter(is_listed).take(INTERFACES_MAX).collect()
+    table.lines().filter_map(parse).filter(is_listed).take(INTERFACES_MAX).collect()
 }
 
 #[cfg(test)]

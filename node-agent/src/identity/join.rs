@@ -218,9 +218,10 @@ mod tests {
         drop(ended);
         let (live, _task) = fake::server(move |line| {
             let status = Status::failure(Reason::Unauthorized, "the token has expired");
-            match line.starts_with("GET /skiff/v1/ca ") {
-                true => (200, ca.clone()),
-                false => (401, serde_json::to_string(&status).expect("JSON")),
+            if line.starts_with("GET /skiff/v1/ca ") {
+                (200, ca.clone())
+            } else {
+                (401, serde_json::to_string(&status).expect("JSON"))
             }
         })
         .await;

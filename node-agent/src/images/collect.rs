@@ -222,7 +222,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "a table")]
     fn the_users_of_an_image_are_known() {
         let uses = ImageReferences {
             by_containers: [("run").into()].into(),

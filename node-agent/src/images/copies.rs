@@ -118,8 +118,8 @@ impl Copies {
     pub(crate) async fn fetch(&self, record: &Record) -> io::Result<()> {
         let _alone = self.lock(record).await;
         let present = self.on_disk(Store::blobs).await?;
-        let missing =
-            BTreeSet::from_iter(record.blobs().filter(|blob| !present.contains(&blob.digest)));
+        let missing: BTreeSet<_> =
+            record.blobs().filter(|blob| !present.contains(&blob.digest)).collect();
         if !missing.is_empty() {
             let request = Request::new(Method::POST, protocol::IMAGE_SOURCES)
                 .json("application/json", record);
@@ -144,7 +144,7 @@ impl Copies {
         failed: &mut BTreeSet<&'a String>,
     ) -> io::Result<()> {
         let mut why = format!("no ready node has its part {}", blob.digest.short());
-        let mut nodes = Vec::from_iter(sources.get(&blob.digest).into_iter().flatten());
+        let mut nodes: Vec<_> = sources.get(&blob.digest).into_iter().flatten().collect();
         nodes.sort_by_key(|node| failed.contains(node));
         for node in nodes {
             let Err(error) = self.fetch_from(node, blob).await else {
@@ -193,7 +193,7 @@ impl Copies {
         };
         // Docker may have lost a layer meanwhile, or the copy is damaged.
         tracing::info!(image = record.name, error = %Chain(&error), "loading an image again with all layers");
-        for blob in BTreeSet::from_iter(record.blobs()) {
+        for blob in record.blobs().collect::<BTreeSet<_>>() {
             self.scrub(blob).await?;
         }
         self.fetch(record).await?;

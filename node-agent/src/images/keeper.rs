@@ -84,9 +84,9 @@ impl Keeper {
         if disk.used_percent() <= self.limits.low {
             return Ok(records.iter().collect());
         }
-        let names = Vec::from_iter(records.iter().map(|record| record.name.clone()));
+        let names: Vec<_> = records.iter().map(|record| record.name.clone()).collect();
         let names = self.copies.client.needed_images(&names).await.map_err(io::Error::other)?;
-        let needed = Vec::from_iter(records.iter().filter(|record| names.contains(&record.name)));
+        let needed: Vec<_> = records.iter().filter(|record| names.contains(&record.name)).collect();
         let is_spare = |record: &&Record| needed.iter().all(|one| one.config != record.config);
         if disk.used_percent() >= self.limits.high {
             let old = self.copies.on_disk(|store| store.images_older_than(NEW_FOR)).await?;
@@ -117,8 +117,8 @@ impl Keeper {
     }
 
     async fn sweep(&mut self, records: &[Record]) -> io::Result<()> {
-        let used =
-            BTreeSet::from_iter(records.iter().flat_map(Record::blobs).map(|blob| &blob.digest));
+        let used: BTreeSet<_> =
+            records.iter().flat_map(Record::blobs).map(|blob| &blob.digest).collect();
         let mut blobs = self.copies.on_disk(Store::blobs).await?;
         self.copies.verified.lock().await.retain(|digest, _| blobs.contains(digest));
         blobs.retain(|digest| !used.contains(digest));
@@ -152,15 +152,15 @@ pub async fn report(copies: Arc<Copies>, status: watch::Sender<Option<Value>>) {
 fn listing(in_docker: &mut [ImageSummary], stored: &[Record]) -> Value {
     in_docker.sort_by(|a, b| (b.size_bytes, &b.id).cmp(&(a.size_bytes, &a.id)));
     let entry = |image: &ImageSummary| {
-        let names =
-            BTreeSet::from_iter(image.names.iter().filter(|name| !name.starts_with(MARK_PREFIX)));
-        let names = Vec::from_iter(names.into_iter().take(NAMES_MAX));
+        let names: BTreeSet<_> =
+            image.names.iter().filter(|name| !name.starts_with(MARK_PREFIX)).collect();
+        let names: Vec<_> = names.into_iter().take(NAMES_MAX).collect();
         // The server drops a size of zero, after which the list would always differ.
         (!names.is_empty()).then(|| json!({"names": names, "sizeBytes": image.size_bytes.max(1)}))
     };
-    let mut all = Vec::from_iter(in_docker.iter().filter_map(entry).take(LISTED_MAX));
+    let mut all: Vec<_> = in_docker.iter().filter_map(entry).take(LISTED_MAX).collect();
     if !stored.is_empty() {
-        all.push(json!({"names": Vec::from_iter(stored.iter().map(Record::copy_mark))}));
+        all.push(json!({"names": stored.iter().map(Record::copy_mark).collect::<Vec<_>>()}));
     }
     json!(Some(all).filter(|all| !all.is_empty()))
 }

@@ -186,7 +186,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "one table")]
     fn all_matching_logins_are_tried_most_specific_first() {
         let hub = "https://index.docker.io/v1/";
         let cases: &[(&str, &str, &[&str], &[&str])] = &[

@@ -158,9 +158,10 @@ impl ImageManager {
         self.known.retain(|id, _| ids.contains(id));
         for image in &inventory.images {
             let id = &image.id;
-            let mut names = image.names.iter();
-            let is_fetched =
-                names.any(|name| self.fetched.remove(&ImageName::parse(name).canonical()));
+            let is_fetched = image
+                .names
+                .iter()
+                .any(|name| self.fetched.remove(&ImageName::parse(name).canonical()));
             let known =
                 self.known.entry(Arc::clone(id)).or_insert(ImageTimes { seen, used: Millis(0) });
             if is_fetched {
@@ -188,11 +189,14 @@ impl ImageManager {
             return Ok(());
         }
         let uses = self.uses(&inventory, &desired).await;
-        let stored = inventory.images.into_iter().filter_map(|image| {
-            let ImageTimes { seen, used } = *self.known.get(&image.id)?;
-            Some(LocalImage { retention: uses.retention(&image), image, seen, used })
-        });
-        let mut stored: Vec<LocalImage> = stored.collect();
+        let mut stored: Vec<LocalImage> = inventory
+            .images
+            .into_iter()
+            .filter_map(|image| {
+                let ImageTimes { seen, used } = *self.known.get(&image.id)?;
+                Some(LocalImage { retention: uses.retention(&image), image, seen, used })
+            })
+            .collect();
         while let Some(chosen) = next(&stored, &disk, limits, clock()) {
             let image = chosen.image.clone();
             match runtime.remove_image(&image).await {
@@ -214,8 +218,7 @@ impl ImageManager {
 
     async fn uses(&self, inventory: &ImageInventory, desired: &Desired) -> ImageReferences {
         let by_pods = of_pods(desired);
-        let unused = inventory.images.iter();
-        let unused = unused.filter(|image| !inventory.used.contains(&image.id));
+        let unused = inventory.images.iter().filter(|image| !inventory.used.contains(&image.id));
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
         let by_workloads = match self.deps.servers.needed_images(&names).await {
             Ok(needed) => needed,
@@ -231,12 +234,10 @@ impl ImageManager {
 
 /// The canonical names of the images of the node's pods.
 pub(super) fn of_pods(desired: &Desired) -> BTreeSet<String> {
-    let pods = desired.pods.values();
-    let images = pods.filter(|pod| !pod.terminal).flat_map(|pod| {
+    let images = desired.pods.values().filter(|pod| !pod.terminal).flat_map(|pod| {
         let (volumes, all) = (pod.volumes(), pod.containers());
         let volumes = volumes.filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
-        let names = all.filter_map(|container| container.image.as_deref());
-        let names = names.chain(volumes);
+        let names = all.filter_map(|container| container.image.as_deref()).chain(volumes);
         names.map(|image| ImageName::parse(image).canonical())
     });
     images.collect()

@@ -78,8 +78,7 @@ impl Chain {
 
     fn parse(self, listed: &str) -> Vec<&str> {
         let prefix = format!("-A {} ", self.name());
-        let lines = listed.lines().map(str::trim);
-        lines.filter_map(|line| line.strip_prefix(&prefix)).collect()
+        listed.lines().map(str::trim).filter_map(|line| line.strip_prefix(&prefix)).collect()
     }
 }
 
@@ -127,8 +126,9 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCall>
 /// The commands that delete Skiff's rules from a chain, including duplicates.
 pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCall> {
     let ours = chain.rules(pods);
-    let rules = chain.parse(listed).into_iter();
-    rules
+    chain
+        .parse(listed)
+        .into_iter()
         .filter(|rule| ours.iter().any(|one| one == rule))
         .map(|rule| split_args(&format!("-D {} {rule}", chain.name())))
         .collect()

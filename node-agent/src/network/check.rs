@@ -200,7 +200,7 @@ impl Checker<'_> {
         let has_probe = |node: &str| catalog.node(node).is_some_and(|node| node.probe.is_some());
         let reached = self.paths.reached(&peers, has_probe);
         network.state.send_if_modified(|state| {
-            let reached = reached.filter(|_| state.verdict == Verdict::Passed);
+            let reached = if state.verdict == Verdict::Passed { reached } else { None };
             std::mem::replace(&mut state.reached, reached) != state.reached
         });
     }

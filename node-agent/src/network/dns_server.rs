@@ -167,7 +167,9 @@ impl DnsServerManager {
             // The bind fails if a DNS server is running, or if the pod network that owns the address is missing.
             if UdpSocket::bind(config.listen).is_ok() {
                 let started = start_with(child, &config, &lines).await;
-                if let Some(error) = started.as_ref().err().filter(|_| !failing) {
+                if let Some(error) = started.as_ref().err()
+                    && !failing
+                {
                     tracing::warn!(error = %Chain(error), "cannot start the DNS server; will retry");
                 }
                 failing = started.is_err();

@@ -64,8 +64,7 @@ fn diagnose(docker: &str, chains: &str) -> Option<&'static str> {
     if docker.contains("UNPUBLISHED PORT DROP") {
         return Some(OLD_NETWORK);
     }
-    let mut tables = chains.split("table inet ");
-    let firewalld = tables.find(|table| table.starts_with("firewalld {"))?;
+    let firewalld = chains.split("table inet ").find(|table| table.starts_with("firewalld {"))?;
     // firewalld has chains only for the zones and policies in use. A forwarding policy or the `trusted` zone may admit
     // the other nodes, so report nothing if either exists.
     let mut names =

@@ -133,13 +133,15 @@ async fn ensure(iptables: &Path, network: &Network, pods: Cidr) -> Option<String
     let (overlay, is_open) = (network.overlay, network.mode == Mode::Wireguard);
     let mut first = None;
     for chain in Chain::ALL {
-        let compute_steps = |listed: &str| match accept::jumps_to_docker_user(listed) {
-            true => Vec::new(),
-            false if chain == Chain::Input => {
+        let compute_steps = |listed: &str| {
+            if accept::jumps_to_docker_user(listed) {
+                Vec::new()
+            } else if chain == Chain::Input {
                 let port = wireguard::port_steps(listed, overlay, is_open);
                 [accept::steps(chain, listed, pods), port].concat()
+            } else {
+                accept::steps(chain, listed, pods)
             }
-            false => accept::steps(chain, listed, pods),
         };
         first = first.or(change(iptables, chain, compute_steps).await.err());
     }

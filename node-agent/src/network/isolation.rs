@@ -189,20 +189,19 @@ fn selects(policies: &Policies, pod: &DesiredPod) -> bool {
 }
 
 fn labels(pod: &DesiredPod) -> Labels {
-    let labels = pod.wire.metadata.labels.iter().flatten();
-    labels.collect()
+    pod.wire.metadata.labels.iter().flatten().collect()
 }
 
 fn own_pod(pod: &DesiredPod, address: Ipv4Addr) -> OwnPod {
     // Ports of sidecars count; those of ordinary init containers do not.
     let serves = |name: &str| pod.part(name).is_some_and(|part| part.role != Role::Init);
     let containers = pod.containers().filter(|container| serves(&container.name));
-    let ports = containers.flat_map(|container| container.ports.iter().flatten());
-    let ports = ports.filter_map(|port| {
-        let protocol = crate::pod::protocol(port);
-        let number = u16::try_from(port.container_port).ok()?;
-        Some((port.name.as_deref()?.into(), protocol, number))
-    });
+    let ports =
+        containers.flat_map(|container| container.ports.iter().flatten()).filter_map(|port| {
+            let protocol = crate::pod::protocol(port);
+            let number = u16::try_from(port.container_port).ok()?;
+            Some((port.name.as_deref()?.into(), protocol, number))
+        });
     OwnPod {
         key: ServiceKey::new(&pod.pod.namespace, &pod.pod.name),
         labels: labels(pod),

@@ -42,10 +42,7 @@ pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>)
 pub(super) fn ensure(settings: &[&str]) -> Result<(), String> {
     let there = settings.iter().filter(|path| Path::new(path).exists());
     let errors: Vec<String> = there.filter_map(|path| turn_on(path).err()).collect();
-    match errors.is_empty() {
-        true => Ok(()),
-        false => Err(errors.join("; ")),
-    }
+    if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
 }
 
 fn turn_on(path: &str) -> Result<(), String> {

@@ -82,8 +82,7 @@ pub(super) fn port_steps(listed: &str, overlay: Overlay, is_open: bool) -> Vec<I
         format!("INPUT -p udp -m udp --dport {PORT} -m comment --comment {comment} -j ACCEPT");
     let is_rule = |line: &&str| line.trim().strip_prefix("-A ") == Some(rule.as_str());
     let step = |verb: &str| -> IptablesCall {
-        let words = std::iter::once(verb).chain(rule.split(' '));
-        words.map(str::to_owned).collect()
+        std::iter::once(verb).chain(rule.split(' ')).map(str::to_owned).collect()
     };
     match (is_open, listed.lines().filter(is_rule).count()) {
         (true, 0) => vec![step("-I")],
@@ -113,9 +112,9 @@ mod tests {
         ];
         for (case, listed, is_open, verbs) in cases {
             let steps = port_steps(&listed, Overlay::of("skiff-a1b2c3"), is_open);
-            let steps = Vec::from_iter(steps.iter().map(|step| step.join(" ")));
+            let steps: Vec<_> = steps.iter().map(|step| step.join(" ")).collect();
             let expected = verbs.iter().map(|verb| format!("{verb} {}", rule("a1b2c3")));
-            assert_eq!(steps, Vec::from_iter(expected), "{case}");
+            assert_eq!(steps, expected.into_iter().collect::<Vec<_>>(), "{case}");
         }
     }
 }

@@ -71,7 +71,7 @@ impl AddressMonitor {
     fn check(&mut self, addresses: &[IpAddr]) -> Option<IpAddr> {
         let seen = other_than(self.current, addresses);
         let before = replace(&mut self.seen, seen);
-        seen.filter(|_| seen == before)
+        if seen == before { seen } else { None }
     }
 }
 
@@ -100,8 +100,7 @@ mod tests {
     use super::*;
 
     fn ips(text: &str) -> Vec<IpAddr> {
-        let ips = text.split_whitespace().map(str::parse);
-        ips.collect::<Result<_, _>>().unwrap()
+        text.split_whitespace().map(str::parse).collect::<Result<_, _>>().unwrap()
     }
 
     #[test]

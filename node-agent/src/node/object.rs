@@ -33,15 +33,16 @@ fn annotations(facts: &NodeFacts, found: &Node) -> BTreeMap<String, Option<Strin
     // Clear the previous agent's shutdown notice, since its successor is now running.
     annotations.insert(BACK_WITHIN.into(), None);
     annotations.insert(skiff_api::grace::STOPPING.into(), None);
-    let devices = Vec::from_iter(devices(facts, found)).join(",");
+    let devices = devices(facts, found).into_iter().collect::<Vec<_>>().join(",");
     annotations.insert(DEVICES.into(), Some(devices).filter(|list| !list.is_empty()));
     annotations
 }
 
 /// The resource names of the configured devices, and of earlier ones that the status still has.
 fn devices<'a>(facts: &'a NodeFacts, found: &'a Node) -> BTreeSet<&'a str> {
-    let earlier = annotation(found, DEVICES).split(',');
-    let earlier = earlier.filter(|name| found.status().capacity().get(name).is_some());
+    let earlier = annotation(found, DEVICES)
+        .split(',')
+        .filter(|name| found.status().capacity().get(name).is_some());
     earlier.chain(facts.devices.keys().map(String::as_str)).collect()
 }
 
@@ -77,7 +78,7 @@ pub fn status(facts: &NodeFacts, health: &NodeHealth, found: &Node, now: Millis)
     let resources = resources(facts, found);
     let mut wanted = Map::new();
     let handlers = facts.docker.handlers.iter().map(|name| json!({"name": name}));
-    let handlers = Some(Vec::from_iter(handlers)).filter(|list| !list.is_empty());
+    let handlers = Some(handlers.into_iter().collect::<Vec<_>>()).filter(|list| !list.is_empty());
     wanted.insert("runtimeHandlers".into(), json!(handlers));
     wanted.insert("addresses".into(), addresses(facts, health, found));
     wanted.insert("nodeInfo".into(), node_info(facts));
@@ -122,8 +123,8 @@ fn resources(facts: &NodeFacts, found: &Node) -> Map<String, Value> {
         ("ephemeral-storage", kibibytes(disk)),
     ];
     let usual = usual.map(|(name, amount)| (name.to_owned(), json!(amount)));
-    let devices = facts.devices.iter();
-    let devices = devices.map(|(name, count)| (name.clone(), json!(count.to_string())));
+    let devices =
+        facts.devices.iter().map(|(name, count)| (name.clone(), json!(count.to_string())));
     usual.into_iter().chain(devices).chain(added).collect()
 }
 

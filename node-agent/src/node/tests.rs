@@ -173,8 +173,11 @@ fn a_starting_agent_changes_no_route() {
         let patch =
             status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0)).expect("a status");
         merge(&mut node, &patch);
-        let mut all = node["status"]["addresses"].as_array().unwrap().iter();
-        let entry = all.find(|entry| entry["type"] == "PodNetworkDirect");
+        let entry = node["status"]["addresses"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|entry| entry["type"] == "PodNetworkDirect");
         let listed = entry.and_then(|entry| entry["address"].as_str());
         assert_eq!(listed, expected, "{case}");
     }

@@ -163,8 +163,10 @@ pub(crate) fn host_ports(pod: &DesiredPod) -> Vec<PortMapping> {
     if pod.host_network() {
         return Vec::new();
     }
-    let all = pod.containers().flat_map(|container| container.ports.iter().flatten());
-    all.filter_map(port).collect()
+    pod.containers()
+        .flat_map(|container| container.ports.iter().flatten())
+        .filter_map(port)
+        .collect()
 }
 
 fn port(port: &ContainerPort) -> Option<PortMapping> {

@@ -139,8 +139,8 @@ pub fn resource(
     };
     let value = amount.and_then(|one| parse(&one.0).ok()).unwrap_or(spare);
     let divisor = selector.divisor.as_ref().and_then(|one| parse(&one.0).ok());
-    let divisor = divisor.filter(|divisor| *divisor > 0);
-    let divisor = divisor.unwrap_or(if name == "cpu" { 1000 } else { 1 });
+    let divisor =
+        divisor.filter(|divisor| *divisor > 0).unwrap_or(if name == "cpu" { 1000 } else { 1 });
     // Round up, as Kubernetes does: half a core becomes 1.
     Ok((value.saturating_add(divisor - 1) / divisor).to_string())
 }

@@ -132,8 +132,7 @@ pub fn expand(words: &[String], env: &[(String, String)]) -> Vec<String> {
 }
 
 fn by_name(env: &[(String, String)]) -> BTreeMap<&str, &str> {
-    let pairs = env.iter().map(|(name, value)| (&**name, &**value));
-    pairs.collect()
+    env.iter().map(|(name, value)| (&**name, &**value)).collect()
 }
 
 /// Like [`expand`], but every referenced variable must have a non-empty value.

@@ -57,7 +57,10 @@ impl Hostname {
     /// The FQDN is too long. The message matches the kubelet's.
     pub fn of_kernel(self, spec: &PodSpec) -> Result<String, String> {
         let is_full = spec.set_hostname_as_fqdn == Some(true);
-        let Some(domain) = self.domain.filter(|_| is_full) else {
+        if !is_full {
+            return Ok(self.short);
+        }
+        let Some(domain) = self.domain else {
             return Ok(self.short);
         };
         let full = format!("{}.{domain}", self.short);
@@ -79,8 +82,7 @@ pub fn hostname(pod: &DesiredPod) -> String {
         return name;
     }
     let spec = pod.spec();
-    let name = spec.hostname.as_deref().filter(|name| !name.is_empty());
-    let name = name.unwrap_or(&pod.pod.name);
+    let name = spec.hostname.as_deref().filter(|name| !name.is_empty()).unwrap_or(&pod.pod.name);
     let cut: String = name.chars().take(HOSTNAME_MAX).collect();
     cut.trim_end_matches(['-', '.']).to_owned()
 }

@@ -51,8 +51,7 @@ impl ObservedPod {
     pub fn current_sandbox(&self) -> Option<&SandboxId> {
         let started = self.all().filter(|one| one.state != ContainerState::Created);
         let last = || started.max_by_key(|one| one.created_at);
-        let running = self.sandbox().map(|sandbox| &sandbox.id);
-        running.or_else(|| last().map(|one| &one.sandbox))
+        self.sandbox().map(|sandbox| &sandbox.id).or_else(|| last().map(|one| &one.sandbox))
     }
 
     /// The newest attempt of the named container.

@@ -91,8 +91,7 @@ impl Refs {
     #[must_use]
     pub fn files(&self, kind: RefKind, name: &str) -> Option<BTreeMap<&str, &[u8]>> {
         let held = self.find(kind, name)?;
-        let all = held.binary.iter().chain(&held.data);
-        Some(all.map(|(key, bytes)| (&**key, &**bytes)).collect())
+        Some(held.binary.iter().chain(&held.data).map(|(key, bytes)| (&**key, &**bytes)).collect())
     }
 
     fn find(&self, kind: RefKind, name: &str) -> Option<&ObjectData> {

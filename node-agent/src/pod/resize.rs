@@ -150,7 +150,7 @@ fn granted(pod: &DesiredPod) -> PodSpec {
     let inits = spec.init_containers.iter_mut().flatten();
     for container in inits.chain(&mut spec.containers) {
         let is_resized = pod.part(&container.name).is_some_and(|one| one.is_resized);
-        let known = pod.known_status(&container.name).filter(|_| is_resized);
+        let known = if is_resized { pod.known_status(&container.name) } else { None };
         if let Some(known) = known {
             let resources = container.resources.get_or_insert_default();
             resources.requests.clone_from(&known.allocated_resources);

@@ -85,7 +85,7 @@ mod tests {
         for (stored, expected) in [(with, TOKEN_VOLUME), (without, VOLUME)] {
             let mut spec: PodSpec = serde_json::from_value(stored).unwrap();
             automount(&mut spec);
-            let names = Vec::from_iter(spec.volumes.iter().flatten().map(|volume| &volume.name));
+            let names: Vec<_> = spec.volumes.iter().flatten().map(|volume| &volume.name).collect();
             assert_eq!(names, [expected]);
         }
     }

@@ -63,8 +63,7 @@ impl KnownServers {
     /// All servers, with the configured ones first.
     #[must_use]
     pub fn given_first(&self) -> Vec<Server> {
-        let learned = self.learned.iter();
-        let further = learned.filter(|server| !self.given.contains(server));
+        let further = self.learned.iter().filter(|server| !self.given.contains(server));
         self.given.iter().chain(further).cloned().collect()
     }
 
@@ -80,8 +79,7 @@ impl KnownServers {
     }
 
     fn extra(&self) -> impl Iterator<Item = &Server> {
-        let given = self.given.iter();
-        given.filter(|server| !self.learned.contains(server))
+        self.given.iter().filter(|server| !self.learned.contains(server))
     }
 }
 
@@ -139,8 +137,7 @@ fn read(response: &ServerList) -> Result<Vec<Server>, DiscoveryError> {
         let plain = || ConfigError::Server { text, why };
         server.tls().then_some(server).ok_or_else(plain)
     };
-    let addresses = response.servers.iter().map(over_tls);
-    addresses.collect::<Result<_, _>>().map_err(DiscoveryError::Address)
+    response.servers.iter().map(over_tls).collect::<Result<_, _>>().map_err(DiscoveryError::Address)
 }
 
 /// The task that keeps the server list up to date.

@@ -127,8 +127,7 @@ impl Events {
             Role::Main => "containers",
             Role::Ephemeral => "ephemeralContainers",
         });
-        let field_path = list.map(|list| format!("spec.{list}{{{name}}}"));
-        let field_path = field_path.unwrap_or_default();
+        let field_path = list.map(|list| format!("spec.{list}{{{name}}}")).unwrap_or_default();
         self.enqueue(&pod.pod, field_path, event_type, reason, message);
     }
 
@@ -272,7 +271,9 @@ fn object(pod_event: &PodEvent, name: &str, node: &str, count: u32, now: Millis)
         "count": count,
     });
     let object = event.pointer_mut("/involvedObject").and_then(Value::as_object_mut);
-    if let Some(object) = object.filter(|_| !pod_event.field_path.is_empty()) {
+    if let Some(object) = object
+        && !pod_event.field_path.is_empty()
+    {
         object.insert("fieldPath".into(), json!(pod_event.field_path));
     }
     event

@@ -275,7 +275,9 @@ fn delete(pod: &DesiredPod, observed: &ObservedPod, grace: Duration) -> PodActio
     let mut actions = stop_all(Some(pod), observed, grace, &StopReason::Deleted);
     if actions.is_empty() {
         let keeps = !skiff_node_contract::inspection::volumes_to_keep(&pod.wire).is_empty();
-        actions.extend(keeps.then_some(Action::KeepVolumes));
+        if keeps {
+            actions.push(Action::KeepVolumes);
+        }
         actions.extend(remove_all(observed));
         actions.extend([Action::RemoveVolumes, Action::ConfirmDeletion]);
     }

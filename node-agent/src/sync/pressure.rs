@@ -102,9 +102,10 @@ fn memory_interval(gauge: Gauge) -> Duration {
 /// Before the kernel kills anything, it drops the code of all programs and reads it again, which can stall them for
 /// minutes. This exempts the agent. It is temporary, because locked memory cannot be returned to the kernel.
 fn keep_resident(is_wanted: bool) {
-    let result = match is_wanted {
-        true => mlockall(MlockAllFlags::CURRENT | MlockAllFlags::ONFAULT),
-        false => munlockall(),
+    let result = if is_wanted {
+        mlockall(MlockAllFlags::CURRENT | MlockAllFlags::ONFAULT)
+    } else {
+        munlockall()
     };
     if let Err(error) = result {
         tracing::debug!(%error, "cannot lock the agent's memory");
@@ -155,8 +156,11 @@ impl HostMonitor {
     async fn watch_space(&self, disks: &watch::Sender<Vec<FileSystem>>) {
         let mut trackers = BTreeMap::<Resource, Tracker>::new();
         loop {
-            let all = disks.borrow().clone().into_iter();
-            let all = all.flat_map(|disk| [Resource::Space(disk.clone()), Resource::Inodes(disk)]);
+            let all = disks
+                .borrow()
+                .clone()
+                .into_iter()
+                .flat_map(|disk| [Resource::Space(disk.clone()), Resource::Inodes(disk)]);
             trackers =
                 all.map(|one| (one.clone(), trackers.remove(&one).unwrap_or_default())).collect();
             let mut message = None;
@@ -254,7 +258,7 @@ impl HostMonitor {
             && let Some(observed) = view.observed_pods.get(uid)
         {
             tracing::warn!(pod = %observed.pod, "removing the containers of a finished pod that has filled the disk");
-            for container in Vec::from_iter(observed.all()) {
+            for container in observed.all().collect::<Vec<_>>() {
                 // After a failure, the next survey finds the pod again.
                 self.tools.runtime.remove_container(&container.id).await.ok();
             }

@@ -171,8 +171,8 @@ async fn execute(
             let Some(opened) = status.and_then(|status| status.opened) else {
                 return Ok(());
             };
-            let pods =
-                Vec::from_iter(volume.pods.keys().filter_map(|uid| view.desired.pods.get(&**uid)));
+            let pods: Vec<_> =
+                volume.pods.keys().filter_map(|uid| view.desired.pods.get(&**uid)).collect();
             let grown = with_volume(volume, move |volume| volume.grow(&opened, &space)).await;
             grown.map(drop).inspect_err(|error| {
                 for pod in pods {
@@ -187,7 +187,7 @@ async fn execute(
 /// Kills the pods of a volume that has failed, and says why.
 async fn kill_users(tools: &PodServices, view: &View, volume: &Attachment) -> io::Result<()> {
     let name = &volume.name;
-    let pods = Vec::from_iter(pods_of(view, volume).map(|pod| pod.pod.clone()));
+    let pods: Vec<_> = pods_of(view, volume).map(|pod| pod.pod.clone()).collect();
     if view.is_docker_down {
         end_processes(view, volume, Duration::ZERO).await;
     } else {
@@ -229,7 +229,7 @@ async fn end_processes(view: &View, volume: &Attachment, grace: Duration) {
 /// without a back-off.
 async fn kill_pods(runtime: &dyn Runtime, volume: &Attachment) -> io::Result<()> {
     let observed = group_by_pod(runtime.list().await.map_err(io::Error::other)?);
-    let pods = Vec::from_iter(volume.pods.keys().filter_map(|uid| observed.get(&**uid)));
+    let pods: Vec<_> = volume.pods.keys().filter_map(|uid| observed.get(&**uid)).collect();
     let mut stops = Vec::new();
     for pod in &pods {
         stops.extend(
@@ -293,7 +293,9 @@ mod tests {
         for (name, mounted, has_pod, opened, expected) in cases {
             let mut volume = Attachment::default();
             (volume.is_adopted, volume.mounted) = (true, mounted.map(Into::into));
-            volume.pods.extend(has_pod.then(|| ("uid".into(), Instant::now())));
+            if has_pod {
+                volume.pods.insert("uid".into(), Instant::now());
+            }
             assert_eq!(next_step(&volume, opened.as_ref().map(Option::as_ref)), expected, "{name}");
         }
     }

@@ -74,8 +74,7 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
         (!list.is_empty() && !is_rejected)
             .then(|| list.into_iter().map(|container| container.status).collect())
     };
-    let node_ip = inputs.node_ip.map(|ip| ip.to_string());
-    let node_ip = node_ip.or_else(|| old.host_ip.clone());
+    let node_ip = inputs.node_ip.map(|ip| ip.to_string()).or_else(|| old.host_ip.clone());
     let pod_ip = pod_ip(inputs).or_else(|| old.pod_ip.clone());
     PodStatus {
         observed_generation: inputs.pod.wire.metadata.generation,
@@ -112,7 +111,7 @@ fn incomplete(
 }
 
 fn names<'a>(containers: impl Iterator<Item = &'a containers::ContainerReport>) -> String {
-    Vec::from_iter(containers.map(|one| one.status.name.as_str())).join(" ")
+    containers.map(|one| one.status.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 
 fn pod_ip(inputs: &StatusInputs<'_>) -> Option<String> {

@@ -134,7 +134,6 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "a table")]
     fn pods_over_their_storage_limit_are_evicted() {
         let limited = |name: &str, limit: &str| {
             let limits = json!({"ephemeral-storage": limit});

@@ -117,8 +117,12 @@ impl Tunnel {
     ) -> io::Result<()> {
         let (source, managed) = (self.volumes.open_for_reading(name)?, self.volumes.managed());
         // The volumes may be on a larger disk than the rest of the data directory.
-        let scratch = source.dir().parent().filter(|_| !source.is_snapshot());
-        let scratch = scratch.or(self.volumes.data_dir()).ok_or(io::ErrorKind::NotFound)?;
+        let scratch = source
+            .dir()
+            .parent()
+            .filter(|_| !source.is_snapshot())
+            .or(self.volumes.data_dir())
+            .ok_or(io::ErrorKind::NotFound)?;
         let mut reader = Reader::start(source.dir(), scratch, from)?;
         let paused = match pause_max.filter(|_| !source.is_snapshot()) {
             None => in_background(|| reader.send_all(to)).map(|()| Duration::ZERO)?,

@@ -58,9 +58,10 @@ impl Tunnel {
 
 /// Connects to a port at a pod's IP address.
 pub(super) async fn dial(sandbox: &ObservedSandbox, port: u16) -> io::Result<TcpStream> {
-    let ip = match sandbox.host_network {
-        true => Ipv4Addr::LOCALHOST.into(),
-        false => sandbox.ip.ok_or(io::ErrorKind::AddrNotAvailable)?,
+    let ip = if sandbox.host_network {
+        Ipv4Addr::LOCALHOST.into()
+    } else {
+        sandbox.ip.ok_or(io::ErrorKind::AddrNotAvailable)?
     };
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((ip, port))).await??;
     stream.set_nodelay(true).map(|()| stream)

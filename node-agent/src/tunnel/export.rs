@@ -87,9 +87,12 @@ impl Tunnel {
         let is_written = self.volumes.is_attached(name, may_write);
         drop(view);
         if !is_written {
-            pack(dir, wall_clock(), to, || match starts() == before {
-                true => idle,
-                false => Consistency::Failed("a pod started to use the volume meanwhile".into()),
+            pack(dir, wall_clock(), to, || {
+                if starts() == before {
+                    idle
+                } else {
+                    Consistency::Failed("a pod started to use the volume meanwhile".into())
+                }
             })?;
         } else if pause_max.is_zero() {
             pack(dir, wall_clock(), to, || Consistency::NotRequested)?;
@@ -122,11 +125,12 @@ impl Tunnel {
 }
 
 fn explain(error: &io::Error, pause_max: Duration) -> String {
-    match error.kind() == io::ErrorKind::TimedOut {
-        true => format!(
+    if error.kind() == io::ErrorKind::TimedOut {
+        format!(
             "it needs a pause of more than {pause_max:?}, the limit in the claim's annotation {MAX_PAUSE}"
-        ),
-        false => error.to_string(),
+        )
+    } else {
+        error.to_string()
     }
 }
 

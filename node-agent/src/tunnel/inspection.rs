@@ -15,8 +15,7 @@ use crate::sync::work::anonymous;
 use crate::volumes::anonymous::has_files;
 
 fn named_data(secret: &Secret) -> (String, Data) {
-    let entries = secret.data.iter().flatten();
-    let data = entries.map(|(key, value)| (key.clone(), value.0.clone()));
+    let data = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone()));
     (secret.metadata.name.clone().unwrap_or_default(), data.collect())
 }
 
@@ -46,7 +45,7 @@ impl Tunnel {
     /// Tries each login. The inner error has the registry's refusals.
     async fn pull(&self, question: &Question) -> Result<Result<ImageInfo, String>, RuntimeError> {
         let image = &question.image;
-        let secrets = Vec::from_iter(question.logins.iter().map(named_data));
+        let secrets: Vec<_> = question.logins.iter().map(named_data).collect();
         let logins = images::logins(image, secrets.iter().map(|(name, data)| (&**name, data)));
         let progress = Progress::default();
         let mut refused = Vec::new();
@@ -76,8 +75,8 @@ impl Tunnel {
 
     /// The paths of those anonymous volumes of a pod that hold files and are no claims.
     pub(super) async fn anonymous_volumes(&self, uid: String) -> io::Result<Vec<String>> {
-        let pod = self.view.borrow().desired.pods.get(&*uid).cloned();
-        let pod = pod.ok_or(io::ErrorKind::NotFound)?;
+        let pod =
+            self.view.borrow().desired.pods.get(&*uid).cloned().ok_or(io::ErrorKind::NotFound)?;
         let observed = Arc::clone(&self.view.borrow().observed_pods);
         let found =
             anonymous::directories(&*self.runtime, &self.volumes, &pod, observed.get(&*uid));

@@ -162,9 +162,10 @@ impl LogRequest {
         let ended = pod.and_then(|pod| ended_attempt(pod, name));
         let has_ended = found.is_some() || ended.is_some_and(|ended| number <= ended);
         let may_start = !has_ended && pod.is_some_and(|pod| !pod.terminal);
-        let (reason, what) = match may_start || !view.desired.synced {
-            true => (Reason::ServiceUnavailable, "is not available yet"),
-            false => (Reason::NotFound, "is no longer kept"),
+        let (reason, what) = if may_start || !view.desired.synced {
+            (Reason::ServiceUnavailable, "is not available yet")
+        } else {
+            (Reason::NotFound, "is no longer kept")
         };
         let message = format!(
             "the log of container {name:?} in pod {:?} at restart count {number} {what}",

@@ -36,8 +36,10 @@ impl Tunnel {
             let spec = pod.and_then(|pod| pod.container(&container.name));
             let mounts = |name: &String| {
                 spec.is_none_or(|spec| {
-                    let mut all = spec.volume_mounts.iter().flatten();
-                    all.any(|mount| mount.name == *name && mount.read_only != Some(true))
+                    spec.volume_mounts
+                        .iter()
+                        .flatten()
+                        .any(|mount| mount.name == *name && mount.read_only != Some(true))
                 })
             };
             let claims = volumes.writable(&container.pod.uid);

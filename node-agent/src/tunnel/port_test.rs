@@ -36,9 +36,10 @@ impl Tunnel {
         let sandbox = self.sandbox(uid)?;
         let port = port.parse().map_err(|_| bad_request(format!("invalid port {port:?}")))?;
         let is_passive = query.unwrap_or_default().split('&').any(|pair| pair == "passive=true");
-        let ip = match sandbox.host_network {
-            true => self.reported_ip(uid).or(Some(Ipv4Addr::LOCALHOST.into())),
-            false => sandbox.ip,
+        let ip = if sandbox.host_network {
+            self.reported_ip(uid).or(Some(Ipv4Addr::LOCALHOST.into()))
+        } else {
+            sandbox.ip
         };
         let listing = self.listeners(uid.into()).shared();
         let connect = async {
@@ -82,7 +83,7 @@ impl Tunnel {
 
 /// The addresses to report, those of the tested port first. The sockets on the host's network are not all the pod's.
 fn addresses(sockets: &[Socket], port: u16, host_network: bool) -> Vec<SocketAddr> {
-    let mut addresses = Vec::from_iter(sockets.iter().map(|socket| socket.address));
+    let mut addresses: Vec<_> = sockets.iter().map(|socket| socket.address).collect();
     addresses.retain(|address| !host_network || address.port() == port);
     addresses.sort_by_key(|address| (address.port() != port, address.port(), address.ip()));
     addresses.dedup();

@@ -127,8 +127,7 @@ fn note_refusal(admission: &Admission, why: &str) {
 async fn ping(addresses: &[&str]) -> Result<TunnelResponse, Status> {
     let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
     let invalid = || bad_request(format!("expected at most {PING_MAX} IPv4 addresses"));
-    let parsed = parsed.filter(|_| addresses.len() <= PING_MAX);
-    let addresses = parsed.ok_or_else(invalid)?;
+    let addresses = parsed.filter(|_| addresses.len() <= PING_MAX).ok_or_else(invalid)?;
     let replied = skiff_network::ping::ping(&addresses, PING_TIMEOUT).await;
     let replied = replied
         .map_err(|error| Status::failure(Reason::InternalError, format!("cannot ping: {error}")))?;

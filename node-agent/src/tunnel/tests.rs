@@ -43,7 +43,6 @@ fn publish(view: View, delay: Option<Duration>) -> watch::Receiver<View> {
 }
 
 /// Like `agent_that`, and the agent reports on `welcome` whether the server has accepted it.
-#[expect(clippy::too_many_lines, reason = "one agent of many parts")]
 async fn agent_of(
     applied: watch::Receiver<Revision>,
     welcome: watch::Sender<bool>,

@@ -14,9 +14,8 @@ use crate::pod::DesiredPod;
 
 /// Whether a directory exists, and holds anything but directories. One that cannot be read may.
 pub(crate) fn has_files(dir: &Path) -> bool {
-    let mut stop_at_file = |entry: &Entry| match entry.meta.is_dir() {
-        true => Ok(()),
-        false => Err(io::ErrorKind::DirectoryNotEmpty.into()),
+    let mut stop_at_file = |entry: &Entry| {
+        if entry.meta.is_dir() { Ok(()) } else { Err(io::ErrorKind::DirectoryNotEmpty.into()) }
     };
     match Entry::root(dir) {
         Ok(root) => root.walk(&mut stop_at_file).is_err(),

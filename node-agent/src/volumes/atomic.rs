@@ -79,8 +79,9 @@ fn lock(dir: &Path) -> io::Result<File> {
 
 /// Whether a version's directory contains all files of `content` intact.
 fn has(version: &Path, content: &Content) -> bool {
-    let mut files = content.iter();
-    files.all(|(path, file)| fs::read(version.join(path)).is_ok_and(|bytes| bytes == file.bytes))
+    content
+        .iter()
+        .all(|(path, file)| fs::read(version.join(path)).is_ok_and(|bytes| bytes == file.bytes))
 }
 
 fn write_version(

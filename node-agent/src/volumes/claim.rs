@@ -94,9 +94,11 @@ impl ResolvedVolume {
         } else if spec.csi().driver() == skiff_api::volume::DOCKER {
             let name = at(spec, "/csi/volumeAttributes/driver").as_str();
             let name = name.unwrap_or("local").into();
-            let options =
-                spec.csi().volume_attributes().entries().filter(|(key, _)| *key != "driver");
-            let options = options
+            let options = spec
+                .csi()
+                .volume_attributes()
+                .entries()
+                .filter(|(key, _)| *key != "driver")
                 .filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())))
                 .collect();
             ClaimSource::Docker(field("/csi/volumeHandle"), Driver { name, options })

@@ -186,25 +186,28 @@ fn sources(volume: &Volume) -> Vec<FileSource<'_>> {
 
 fn projections(projected: &ProjectedVolumeSource) -> Vec<FileSource<'_>> {
     let mode = projected.default_mode.unwrap_or(MODE_DEFAULT);
-    let all = projected.sources.iter().flatten();
-    all.filter_map(|source| match (&source.config_map, &source.secret) {
-        (Some(map), _) => Some(FileSource {
-            kind: RefKind::ConfigMap,
-            name: &map.name,
-            items: map.items.as_ref(),
-            optional: map.optional.unwrap_or(false),
-            mode,
-        }),
-        (None, Some(secret)) => Some(FileSource {
-            kind: RefKind::Secret,
-            name: &secret.name,
-            items: secret.items.as_ref(),
-            optional: secret.optional.unwrap_or(false),
-            mode,
-        }),
-        (None, None) => None,
-    })
-    .collect()
+    projected
+        .sources
+        .iter()
+        .flatten()
+        .filter_map(|source| match (&source.config_map, &source.secret) {
+            (Some(map), _) => Some(FileSource {
+                kind: RefKind::ConfigMap,
+                name: &map.name,
+                items: map.items.as_ref(),
+                optional: map.optional.unwrap_or(false),
+                mode,
+            }),
+            (None, Some(secret)) => Some(FileSource {
+                kind: RefKind::Secret,
+                name: &secret.name,
+                items: secret.items.as_ref(),
+                optional: secret.optional.unwrap_or(false),
+                mode,
+            }),
+            (None, None) => None,
+        })
+        .collect()
 }
 
 fn add_object(

@@ -27,8 +27,7 @@ fn size(pod: &DesiredPod, source: &EmptyDirVolumeSource, node: i64) -> i64 {
     let own = own.and_then(|limit| quantity::units(&limit.0).ok());
     let memory = PodLimit::of(pod, "memory");
     let of_pod = memory.is_complete.then_some(memory.amount);
-    let all = [Some(node), of_pod, own].into_iter().flatten();
-    all.filter(|bytes| *bytes > 0).min().unwrap_or(0)
+    [Some(node), of_pod, own].into_iter().flatten().filter(|bytes| *bytes > 0).min().unwrap_or(0)
 }
 
 /// Creates the volume unless it exists.
@@ -70,8 +69,9 @@ fn in_memory(dir: &Path, size: i64, group: Option<u32>, options: VolumeOptions) 
     }
     // Without a size, a tmpfs can use half of the machine's memory.
     let size = (size > 0).then(|| format!("size={size},"));
-    let owner = group.map(|group| format!("gid={group},"));
-    let owner = owner.or(options.owner.map(|(user, group)| format!("uid={user},gid={group},")));
+    let owner = group
+        .map(|group| format!("gid={group},"))
+        .or(options.owner.map(|(user, group)| format!("uid={user},gid={group},")));
     let (size, owner) = (size.unwrap_or_default(), owner.unwrap_or_default());
     let mode = options.mode.unwrap_or(mode(group));
     let mut flags = MountFlags::empty();

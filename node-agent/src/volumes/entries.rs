@@ -207,9 +207,10 @@ mod tests {
             let files = files.split_whitespace().map(Path::new);
             let points = points.split_whitespace().map(|path| MountPoint {
                 path: Path::new(path.trim_end_matches('/')),
-                shape: match path.ends_with('/') {
-                    true => MountPointType::Directory,
-                    false => MountPointType::File,
+                shape: if path.ends_with('/') {
+                    MountPointType::Directory
+                } else {
+                    MountPointType::File
                 },
             });
             let shown = layout(files, points).into_iter().map(|(path, entry)| {

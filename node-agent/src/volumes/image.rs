@@ -126,8 +126,10 @@ mod tests {
         unpack(archive.as_slice(), &dir).expect("unpacked");
         let names = |path: &str| {
             let entries = fs::read_dir(dir.join(path)).expect("a folder");
-            let names = entries.map(|entry| entry.expect("read").file_name());
-            let mut names: Vec<_> = names.map(|name| name.into_string().expect("text")).collect();
+            let mut names: Vec<_> = entries
+                .map(|entry| entry.expect("read").file_name())
+                .map(|name| name.into_string().expect("text"))
+                .collect();
             names.sort();
             names.join(" ")
         };

@@ -28,8 +28,7 @@ impl ManagedVolumes {
 
     /// The file system of the volumes, which is that of the data directory until the first one is created.
     pub(crate) fn disk(&self) -> Option<Disk> {
-        let mut directories = self.root.ancestors().take(2);
-        directories.find_map(|directory| Disk::of(directory).ok())
+        self.root.ancestors().take(2).find_map(|directory| Disk::of(directory).ok())
     }
 
     /// A volume's temporary path while it is unpacked or removed. The path cannot collide with another volume's, since

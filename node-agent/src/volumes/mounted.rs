@@ -62,18 +62,20 @@ pub(super) fn make_read_only(mount_point: &Path) -> io::Result<()> {
 /// The mounts at or under a directory, outermost first.
 fn below(table: &[u8], dir: &Path) -> Vec<MountEntry> {
     let lines = table.split(|byte| *byte == b'\n');
-    let all = lines.filter_map(|line| {
-        let mut fields = line.split(|byte| *byte == b' ').skip(4);
-        let (mount_point, options) = (fields.next()?, fields.next()?);
-        let has =
-            |name: &str| options.split(|byte| *byte == b',').any(|one| one == name.as_bytes());
-        let found = OPTIONS.iter().filter(|(name, _)| has(name));
-        Some(MountEntry {
-            mount_point: unescape(mount_point).into(),
-            options: found.map(|(_, flag)| *flag).collect(),
+    lines
+        .filter_map(|line| {
+            let mut fields = line.split(|byte| *byte == b' ').skip(4);
+            let (mount_point, options) = (fields.next()?, fields.next()?);
+            let has =
+                |name: &str| options.split(|byte| *byte == b',').any(|one| one == name.as_bytes());
+            let found = OPTIONS.iter().filter(|(name, _)| has(name));
+            Some(MountEntry {
+                mount_point: unescape(mount_point).into(),
+                options: found.map(|(_, flag)| *flag).collect(),
+            })
         })
-    });
-    all.filter(|mounted| mounted.mount_point.starts_with(dir)).collect()
+        .filter(|mounted| mounted.mount_point.starts_with(dir))
+        .collect()
 }
 
 /// Decodes the octal escapes, such as `\040`, that the kernel uses for whitespace in paths.
@@ -81,8 +83,10 @@ fn unescape(text: &[u8]) -> OsString {
     let mut plain = Vec::with_capacity(text.len());
     let mut rest = text;
     while let Some((byte, behind)) = rest.split_first() {
-        let code = behind.get(..3).filter(|_| *byte == b'\\');
-        let code = code.and_then(|digits| std::str::from_utf8(digits).ok());
+        let code = behind
+            .get(..3)
+            .filter(|_| *byte == b'\\')
+            .and_then(|digits| std::str::from_utf8(digits).ok());
         match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
             Some(code) => {
                 plain.push(code);

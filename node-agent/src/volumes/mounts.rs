@@ -274,20 +274,25 @@ pub(crate) fn absolute(path: &str) -> String {
 /// The mount points to create: one for each mount whose closest enclosing mount is a ConfigMap, Secret, downward API or
 /// projected volume.
 fn points(found: &[ResolvedMount]) -> Vec<(&MountPointParent, MountPoint<'_>)> {
-    let all = found.iter().map(|one| (Path::new(&one.mount.target), one.shape));
-    let all = all.chain(STANDARD_FILES.map(|path| (Path::new(path), MountPointType::File)));
-    all.filter_map(|(target, shape)| {
-        let around = found.iter().filter_map(|outer| {
-            let path = target.strip_prefix(&outer.mount.target).ok()?;
-            (!path.as_os_str().is_empty()).then_some((path, outer))
-        });
-        let (path, outer) = around.min_by_key(|(path, _)| path.as_os_str().len())?;
-        // Names starting with `..` are reserved for the volume's version directories.
-        let is_free = !path.to_string_lossy().starts_with("..");
-        let parent = outer.parent.as_ref().filter(|_| is_free)?;
-        Some((parent, MountPoint { path, shape }))
-    })
-    .collect()
+    found
+        .iter()
+        .map(|one| (Path::new(&one.mount.target), one.shape))
+        .chain(STANDARD_FILES.map(|path| (Path::new(path), MountPointType::File)))
+        .filter_map(|(target, shape)| {
+            let around = found.iter().filter_map(|outer| {
+                let path = target.strip_prefix(&outer.mount.target).ok()?;
+                (!path.as_os_str().is_empty()).then_some((path, outer))
+            });
+            let (path, outer) = around.min_by_key(|(path, _)| path.as_os_str().len())?;
+            // Names starting with `..` are reserved for the volume's version directories.
+            let is_free = !path.to_string_lossy().starts_with("..");
+            let parent = outer.parent.as_ref()?;
+            if !is_free {
+                return None;
+            }
+            Some((parent, MountPoint { path, shape }))
+        })
+        .collect()
 }
 
 #[cfg(test)]

@@ -163,7 +163,9 @@ fn drop_old(path: &str, answer: &mut Value) {
             Some(name) => answer.get_mut(name),
             None => Some(&mut *answer),
         };
-        if let Some(Value::Object(object)) = object.filter(|_| path.contains(part)) {
+        if let Some(Value::Object(object)) = object
+            && path.contains(part)
+        {
             // Newer Docker versions omit unset fields from `Config`.
             let is_unset = |value: &Value| inner == Some("Config") && value.is_null();
             object.retain(|name, value| !fields.contains(&name.as_str()) && !is_unset(value));

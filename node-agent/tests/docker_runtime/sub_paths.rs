@@ -74,8 +74,10 @@ impl Volume {
     /// The pod's remaining staging directories under `/run`, from which Docker mounts the sub-paths.
     fn stages(&self) -> Vec<PathBuf> {
         let prefix = format!("skiff-{}", self.uid);
-        let all = fs::read_dir("/run").unwrap().map(|one| one.unwrap());
-        all.filter(|one| one.file_name().to_string_lossy().starts_with(&prefix))
+        fs::read_dir("/run")
+            .unwrap()
+            .map(|one| one.unwrap())
+            .filter(|one| one.file_name().to_string_lossy().starts_with(&prefix))
             .map(|one| one.path())
             .collect()
     }

@@ -164,9 +164,10 @@ impl Recovery {
 impl Claim {
     fn report_restore(&self, from: &str, source: &Value, copied: &Written, node: &str) {
         let session = &self.session;
-        let taken = match source.is_null() {
-            true => copied.taken.as_deref().unwrap_or_default(),
-            false => annotation(source, TAKEN),
+        let taken = if source.is_null() {
+            copied.taken.as_deref().unwrap_or_default()
+        } else {
+            annotation(source, TAKEN)
         };
         let age = match taken {
             "" => "has no timestamp".into(),

@@ -89,7 +89,7 @@ impl Session {
     pub async fn schedule(&self, name: Option<&str>) -> Result<ScheduleView, Error> {
         let mut views = self.schedules().await?;
         views.retain(|view| name.is_none_or(|name| view.name == name));
-        let names = Vec::from_iter(views.iter().map(|view| view.name.as_str())).join(", ");
+        let names = views.iter().map(|view| view.name.as_str()).collect::<Vec<_>>().join(", ");
         Err(Error::Data(match (views.pop(), name) {
             (Some(view), _) if views.is_empty() => return Ok(view),
             (Some(_), _) => DataFailure::SeveralSchedules(names),
@@ -145,7 +145,9 @@ impl Session {
                 return Err(DataFailure::ScheduleReplaced(name.to_owned()).into());
             }
             let is_served = view.status.served >= request;
-            if let Some(run) = view.status.last_run.filter(|_| is_served) {
+            if let Some(run) = view.status.last_run
+                && is_served
+            {
                 return Ok(run);
             }
             if let Some(step) = view.step.filter(|step| *step != shown) {

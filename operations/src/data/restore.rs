@@ -310,7 +310,7 @@ impl Restore<'_> {
         if matches!(self.scope, Scope::Project { .. }) {
             self.report.awaited.extend(plan.lasting_workloads());
         }
-        let awaited = Vec::from_iter(self.report.awaited.iter().cloned());
+        let awaited: Vec<_> = self.report.awaited.iter().cloned().collect();
         let observer = &self.session.observer;
         match ready::until(self.client, &awaited, self.args.timeout, observer).await {
             Ok(()) => self.report.restarted = awaited.iter().map(ready::name).collect(),

@@ -27,7 +27,7 @@ pub async fn first(client: &Client, key: &Key) -> Option<Problem> {
 #[must_use]
 pub fn line(problem: &Problem) -> String {
     let pod = problem.chain.iter().find(|one| one.kind == "Pod");
-    let mut parts = Vec::from_iter(pod.map(|pod| format!("pod {:?}:", pod.name)));
+    let mut parts: Vec<_> = pod.map(|pod| format!("pod {:?}:", pod.name)).into_iter().collect();
     parts.push(format!("{:?}: {}", problem.cause, problem.summary));
     parts.extend(problem.evidence.first().cloned());
     let last = problem.log.iter().rfind(|line| !line.trim().is_empty());

@@ -25,10 +25,7 @@ pub fn selector(kind: Kind, object: &Workload) -> Option<LabelSelector> {
 
 /// The running pod that has been ready the longest, preferring those that are not terminating and whose node is ready.
 pub async fn best<'a>(client: &Client, pods: &'a [Value]) -> Option<&'a Value> {
-    let broken = match pods.len() > 1 {
-        true => unready_nodes(client).await,
-        false => BTreeSet::new(),
-    };
+    let broken = if pods.len() > 1 { unready_nodes(client).await } else { BTreeSet::new() };
     best_of(pods, &broken)
 }
 
@@ -74,10 +71,7 @@ pub fn session(
     stdin: bool,
     tty: bool,
 ) -> Request {
-    let part = match command.is_empty() {
-        true => Subresource::Attach,
-        false => Subresource::Exec,
-    };
+    let part = if command.is_empty() { Subresource::Attach } else { Subresource::Exec };
     let mut request = Request::get(object_path(pod, Some(part))).query("container", container);
     let flags = [("stdin", stdin), ("stdout", true), ("stderr", !tty), ("tty", tty)];
     let flags = flags.map(|(name, is_set)| (name, is_set.to_string()));

@@ -25,7 +25,7 @@ pub async fn until(
     observer: &Observer,
 ) -> Result<(), Error> {
     let deadline = Instant::now() + timeout;
-    let keys = Vec::from_iter(objects.iter().filter(|key| has_readiness(key.kind)));
+    let keys: Vec<_> = objects.iter().filter(|key| has_readiness(key.kind)).collect();
     let mut jobs = Jobs::new();
     while let Some(unready) = poll(client, &keys, &mut jobs).await? {
         if Instant::now() >= deadline {

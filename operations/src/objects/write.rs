@@ -226,10 +226,8 @@ impl Desired {
             meta.insert("resourceVersion".into(), revision(&live).into());
         }
         // Only built-in kinds support strategic merge patches.
-        let patch = match key.kind.is_custom() {
-            true => Patch::Merge(patch),
-            false => Patch::Strategic(patch),
-        };
+        let patch =
+            if key.kind.is_custom() { Patch::Merge(patch) } else { Patch::Strategic(patch) };
         let after: Value = client.patch(key, None, &patch, &options).await?;
         Ok(change(reach != Reach::Store || revision(&after) != revision(&live)))
     }

@@ -296,9 +296,9 @@ impl Attempt {
         images.retain(|name, _| exists(name));
         images.append(&mut self.release.images);
         let once = target.services.iter().filter(|one| one.role != super::Role::Lasting);
-        let once = Vec::from_iter(once.filter_map(|one| Some(&one.workload()?.key)));
+        let once: Vec<_> = once.filter_map(|one| Some(&one.workload()?.key)).collect();
         let lasting = self.basis.live.iter().filter(|(key, _)| !once.contains(&key));
-        let snapshot = Snapshot::of(&Vec::from_iter(lasting.cloned()));
+        let snapshot = Snapshot::of(&lasting.cloned().collect::<Vec<_>>());
         self.release.content = self.project().save_snapshot(&snapshot).await?;
         self.release.images = images;
         self.release.services = snapshot.services();
@@ -350,10 +350,7 @@ impl Attempt {
     }
 
     pub(super) fn check_lease(&self) -> Result<(), Error> {
-        match self.held.is_lost() {
-            true => Err(Error::TakenOver),
-            false => Ok(()),
-        }
+        if self.held.is_lost() { Err(Error::TakenOver) } else { Ok(()) }
     }
 
     pub(super) async fn reach(&mut self, step: Step) -> Result<(), Error> {

@@ -187,7 +187,7 @@ impl Restoration<'_> {
     /// The stored objects, with only those ConfigMaps and Secrets that the kept services use.
     fn needed_by_kept(&self) -> Snapshot {
         let is_needed = |(key, _): &&Stored| !is_workload(key) || self.kept.contains(&*key.name);
-        Snapshot::of(&Vec::from_iter(self.live.iter().filter(is_needed).cloned()))
+        Snapshot::of(&self.live.iter().filter(is_needed).cloned().collect::<Vec<_>>())
     }
 
     fn desired(&self, key: Key, object: &Value) -> Desired {

@@ -69,7 +69,7 @@ fn choose(
         own.is_some() && wanted.is_none_or(|_| own == wanted)
     };
     let is_same = |one: &&Release| fits(one.returns_to, number) && fits(one.data_before, before);
-    let unfinished = Vec::from_iter(record.attempts().take_while(is_same));
+    let unfinished: Vec<_> = record.attempts().take_while(is_same).collect();
     let repeated = unfinished.first();
     let number = number.or_else(|| repeated?.returns_to);
     let before = before.or_else(|| repeated?.data_before);
@@ -102,7 +102,7 @@ fn choose(
 
 /// What happens to the data, in sentences.
 fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
-    let saved = Vec::from_iter(point.claims.keys().cloned());
+    let saved: Vec<_> = point.claims.keys().cloned().collect();
     let taken = Millis::parse(&point.time).unwrap_or(now);
     let mut notes = vec![format!(
         "The data of {} returns to the restore point before release {}, which is {} old ({}). ALL LATER WRITES GO.",
@@ -239,7 +239,7 @@ impl Attempt {
         let project = self.project();
         let Project { client, observer, .. } = project;
         let live = &self.basis().live;
-        let leaving = Vec::from_iter(live.iter().filter(|one| target.deletes(one)));
+        let leaving: Vec<_> = live.iter().filter(|one| target.deletes(one)).collect();
         delete::all(client, &leaving, Instant::now() + timeout, observer).await?;
         for wanted in target.objects().filter(|one| one.key.kind != Kind::Pod) {
             let written = with_retries(|| wanted.write(client, Reach::Store)).await;
@@ -277,7 +277,7 @@ mod tests {
                     _ => Outcome::Interrupted,
                 },
                 step: Step::Switch,
-                migrations: Vec::from_iter(word.contains(['m', 'x']).then_some(migration)),
+                migrations: word.contains(['m', 'x']).then_some(migration).into_iter().collect(),
                 opens_data: word.contains('i'),
                 returns_to: digits.next(),
                 data_before: digits.next(),

@@ -123,10 +123,7 @@ impl Basis {
         let (mut good, mut failed) = (0, 0);
         self.record.items.reverse();
         self.record.items.retain(|release| {
-            let count = match release.outcome == Outcome::Succeeded {
-                true => &mut good,
-                false => &mut failed,
-            };
+            let count = if release.outcome == Outcome::Succeeded { &mut good } else { &mut failed };
             *count += 1;
             *count <= KEPT || !release.left.is_empty()
         });
@@ -150,7 +147,7 @@ impl Basis {
             step: Step::Switch,
             images: self.images(),
             services: found.services(),
-            content: Vec::from_iter(found.pack(record).into_iter().map(|(name, _)| name)),
+            content: found.pack(record).into_iter().map(|(name, _)| name).collect(),
             ..base
         };
         if let Some(current) = current {
@@ -180,9 +177,12 @@ impl Basis {
         // An attempt may have ended before it created an object, as after `down`. A pod ends by itself, and an unused
         // Secret is deleted after a while. A clone never has the pods of its original.
         let is_unfinished = self.has_leftovers();
-        let may_lack = |key: Key| match key.kind == Kind::Pod {
-            true => self.has_own_release(),
-            false => is_unfinished || snapshot::is_config(&key),
+        let may_lack = |key: Key| {
+            if key.kind == Kind::Pod {
+                self.has_own_release()
+            } else {
+                is_unfinished || snapshot::is_config(&key)
+            }
         };
         found.objects.retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));
         let others = self.live.iter().filter(|(key, _)| !self.is_left(key));

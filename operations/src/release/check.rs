@@ -156,8 +156,8 @@ impl Project {
                 && !service.starts_first()
         };
         let starting = target.services.iter().filter(|one| one.starts_pods(&basis.live));
-        let stopping = Vec::from_iter(starting.clone().filter(stops_first));
-        let publishing = Vec::from_iter(starting.filter(|one| one.publishes_a_port()));
+        let stopping: Vec<_> = starting.clone().filter(stops_first).collect();
+        let publishing: Vec<_> = starting.filter(|one| one.publishes_a_port()).collect();
         if stopping.is_empty() && publishing.is_empty() {
             return Ok(());
         }

@@ -68,7 +68,7 @@ impl Observed {
         }
         let client = &project.client;
         let scope = Some(project.namespace.as_str());
-        let names = Vec::from_iter(services.iter().map(|service| service.name.as_str()));
+        let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
         let own = ListOptions::labels(format!("{APP} in ({})", names.join(",")));
         let deployments = project.of_kind(Kind::Deployment).await?;
         let sets = client.list(Kind::ReplicaSet, scope, &own).await?.items;
@@ -134,7 +134,7 @@ impl Observed {
 
     pub(super) fn see(&self, service: &Service) -> Seen {
         let pods = self.pods(&service.name);
-        let containers = Vec::from_iter(pods.iter().filter_map(|pod| container(pod)));
+        let containers: Vec<_> = pods.iter().filter_map(|pod| container(pod)).collect();
         let answers = pods.iter().filter_map(|pod| view::answer(pod));
         Seen {
             state: self.state(service, &pods),

@@ -13,8 +13,8 @@ pub(super) fn dependencies(
     let is_front = |one: &&Service| {
         replaced.contains(&one.name) && one.starts_first() && one.ingress().is_some()
     };
-    let once = Vec::from_iter(services.iter().filter(|one| one.role != Role::Lasting));
-    let fronts = Vec::from_iter(services.iter().filter(is_front));
+    let once: Vec<_> = services.iter().filter(|one| one.role != Role::Lasting).collect();
+    let fronts: Vec<_> = services.iter().filter(is_front).collect();
     // No service waits for one that needs it, so the additions make no cycle.
     let before_once = needed_by(services, &once);
     let before_fronts = needed_by(services, &fronts);
@@ -53,7 +53,7 @@ fn on(service: &Service, until: Until) -> Dependency {
 
 /// The given services, and all that they depend on.
 pub(super) fn needed_by<'a>(services: &'a [Service], given: &[&'a Service]) -> BTreeSet<&'a str> {
-    let mut needed = BTreeSet::from_iter(given.iter().map(|one| one.name.as_str()));
+    let mut needed: BTreeSet<_> = given.iter().map(|one| one.name.as_str()).collect();
     for service in services.iter().rev() {
         if needed.contains(service.name.as_str()) {
             needed.extend(service.after.iter().map(|one| one.name.as_str()));

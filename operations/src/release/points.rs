@@ -100,7 +100,7 @@ impl Attempt {
             Ok(None) => {}
             Ok(Some(point)) => project.tell(Progress::Note(format!(
                 "Took a restore point of {} in {:.1}s.",
-                Vec::from_iter(point.claims.into_keys()).join(", "),
+                point.claims.into_keys().collect::<Vec<_>>().join(", "),
                 began.elapsed().as_secs_f32()
             ))),
             Err(error) => project.tell(Progress::Warning(format!(

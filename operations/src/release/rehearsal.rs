@@ -54,7 +54,7 @@ impl Parts {
         changes: impl Fn(&Service) -> bool,
     ) -> Self {
         let mut parts = Self::default();
-        let once = Vec::from_iter(target.services.iter().filter(|one| one.role != Role::Lasting));
+        let once: Vec<_> = target.services.iter().filter(|one| one.role != Role::Lasting).collect();
         let early = super::order::needed_by(&target.services, &once);
         for service in target.services.iter().filter(|one| !one.is_scheduled()) {
             let pod = service.workload().map(|one| view::pod(&one.value));
@@ -73,9 +73,10 @@ impl Parts {
                 objects: objects.map(|one| adapted(one, clone)).collect(),
                 ..service.clone()
             };
-            match early.contains(service.name.as_str()) {
-                true => parts.migrations.services.push(copy),
-                false => parts.code.services.push(copy),
+            if early.contains(service.name.as_str()) {
+                parts.migrations.services.push(copy)
+            } else {
+                parts.code.services.push(copy)
             }
         }
         let shared = target.shared.iter().map(|one| adapted(one, clone));
@@ -85,7 +86,7 @@ impl Parts {
         };
         parts.migrations.shared = shared.filter(is_written).collect();
         for part in [&mut parts.migrations, &mut parts.code] {
-            let names = BTreeSet::from_iter(part.services.iter().map(|one| one.name.clone()));
+            let names: BTreeSet<_> = part.services.iter().map(|one| one.name.clone()).collect();
             for service in &mut part.services {
                 service.after.retain(|other| names.contains(&other.name));
             }
@@ -162,13 +163,13 @@ impl Attempt {
         options: Options,
     ) -> Result<(), Error> {
         let live = &self.basis().live;
-        let existing = Vec::from_iter(clone.objects().await?.into_iter().map(|(key, _)| key));
+        let existing: Vec<_> = clone.objects().await?.into_iter().map(|(key, _)| key).collect();
         let parts = Parts::of(target, &clone.namespace, &existing, |one| one.starts_pods(live));
         for (service, cause) in &parts.omitted {
             clone.tell(Progress::Warning(format!("{service} is not rehearsed, because {cause}")));
         }
         let is_lasting = |key: &Key| matches!(key.kind, Kind::Deployment | Kind::Pod);
-        let old = Vec::from_iter(existing.into_iter().filter(is_lasting));
+        let old: Vec<_> = existing.into_iter().filter(is_lasting).collect();
         let started = ready::until(&clone.client, &old, options.timeout, &clone.observer).await;
         started.map_err(not_rehearsed)?;
         let mut checks = BTreeMap::new();
@@ -215,7 +216,7 @@ impl Trial<'_> {
         let began = Instant::now();
         self.write(&parts.migrations).await?;
         let migrations = self.attempt.release.migrations.iter();
-        let names = Vec::from_iter(migrations.map(|one| one.name.clone())).join(", ");
+        let names = migrations.map(|one| one.name.clone()).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {
             let seconds = began.elapsed().as_secs_f32();
             self.tell(format!("{names} has succeeded on production's data, in {seconds:.1}s."));

@@ -54,13 +54,13 @@ impl Project {
     ) -> Result<BTreeSet<String>, Error> {
         let client = &self.client;
         let deadline = Some(Instant::now() + timeout);
-        let names =
-            BTreeSet::from_iter(claims.iter().map(|name| format!("{}/{name}", self.namespace)));
+        let names: BTreeSet<_> =
+            claims.iter().map(|name| format!("{}/{name}", self.namespace)).collect();
         self.on_server::<()>(&ReleaseData::Purge).await?;
         let found = catalog::read(client, Some(&self.namespace)).await?;
         let is_copy = |one: &&PersistentVolume| names.contains(annotation(one, volume::COPY_OF));
-        let copies =
-            Vec::from_iter(found.volumes.iter().filter(is_copy).map(|one| json::name(one)));
+        let copies: Vec<_> =
+            found.volumes.iter().filter(is_copy).map(|one| json::name(one)).collect();
         for copy in &copies {
             match recover::purge(&self.session(), copy).await {
                 // That of a restore point may be gone by now.

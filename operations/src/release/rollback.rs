@@ -84,9 +84,10 @@ impl Project {
     async fn restoration(&self, basis: &Basis, number: u32) -> Result<(Release, Target), Error> {
         let release = basis.record.good().find(|one| one.number == number);
         let release = release.ok_or(Refusal::NoSuchRelease(number))?;
-        let snapshot = match basis.record.current() == Some(release) {
-            true => basis.snapshot.clone(),
-            false => self.snapshot(release).await?,
+        let snapshot = if basis.record.current() == Some(release) {
+            basis.snapshot.clone()
+        } else {
+            self.snapshot(release).await?
         };
         let restoration = Restoration {
             snapshot: &snapshot,
@@ -231,6 +232,6 @@ fn lasting_migrations(basis: &Basis, number: u32) -> Option<String> {
         let applied = all.filter(|one| one.succeeded != Some(false));
         applied.map(|one| format!("{} in release {}", one.name, release.number))
     });
-    let applied = Vec::from_iter(applied).join(", ");
+    let applied = applied.into_iter().collect::<Vec<_>>().join(", ");
     (!applied.is_empty()).then(|| format!("The data keeps the changes of {applied}."))
 }

@@ -129,9 +129,10 @@ impl<'a> Switch<'a> {
                 self.watched.push(service);
                 let grade = self.former_answer(service).await;
                 self.grades.insert(name.clone(), grade);
-                former = match service.starts_first() {
-                    true => self.answer_before_migration(service, grade).await,
-                    false => grade,
+                former = if service.starts_first() {
+                    self.answer_before_migration(service, grade).await
+                } else {
+                    grade
                 };
             }
         }
@@ -416,12 +417,11 @@ impl<'a> Switch<'a> {
     pub(super) fn serves_visitors(&self) -> bool {
         let services = &self.target.services;
         let has_host_names = services.iter().any(|one| one.ingress().is_some());
-        let is_public = |one: &&Service| match has_host_names {
-            true => one.ingress().is_some(),
-            false => one.publishes_a_port(),
+        let is_public = |one: &&Service| {
+            if has_host_names { one.ingress().is_some() } else { one.publishes_a_port() }
         };
         let is_changed = |one: &&Service| self.judge.changed.contains_key(&one.name);
-        let routed = Vec::from_iter(services.iter().filter(is_public).filter(is_changed));
+        let routed: Vec<_> = services.iter().filter(is_public).filter(is_changed).collect();
         let serves =
             |one: &&Service| self.judge.has_served(&one.name) && self.observed.see(one).is_serving;
         !routed.is_empty() && routed.iter().all(serves)

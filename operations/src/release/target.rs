@@ -210,7 +210,7 @@ impl Target {
     /// The objects that it changes, in the form of `Release::left`.
     pub(super) fn marks(&self, live: &[Stored]) -> BTreeMap<String, String> {
         let deleted = live.iter().filter(|stored| self.deletes(stored));
-        let mut marks = BTreeMap::from_iter(deleted.map(|(key, _)| (id(key), String::new())));
+        let mut marks: BTreeMap<_, _> = deleted.map(|(key, _)| (id(key), String::new())).collect();
         for wanted in self.objects() {
             let key = &wanted.key;
             // A new claim, ConfigMap or Secret has no effect until a workload refers to it.
@@ -245,13 +245,14 @@ impl Target {
     /// The question for its forecast, and the objects that it would create again, which a forecast cannot show.
     #[must_use]
     pub fn question(&self, live: &[Stored]) -> (Question, Vec<Key>) {
-        let deleted = Vec::from_iter(live.iter().filter(|stored| self.deletes(stored)));
-        let mut requests = Vec::from_iter(deleted.iter().map(|(key, _)| delete::request(key)));
+        let deleted: Vec<_> = live.iter().filter(|stored| self.deletes(stored)).collect();
+        let mut requests: Vec<_> = deleted.iter().map(|(key, _)| delete::request(key)).collect();
         let mut recreated = Vec::new();
         for wanted in self.objects() {
-            match deleted.iter().any(|(key, _)| *key == wanted.key) {
-                true => recreated.push(wanted.key.clone()),
-                false => requests.extend(wanted.request(find(live, &wanted.key))),
+            if deleted.iter().any(|(key, _)| *key == wanted.key) {
+                recreated.push(wanted.key.clone())
+            } else {
+                requests.extend(wanted.request(find(live, &wanted.key)))
             }
         }
         let scenario = Scenario { images: self.built.clone(), ..Scenario::default() };

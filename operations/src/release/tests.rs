@@ -83,7 +83,7 @@ impl World {
 
     fn keep_snapshot(&mut self) -> Vec<String> {
         let snapshot = self.basis.snapshot.clone();
-        let content = Vec::from_iter(snapshot.pack("r").into_iter().map(|(name, _)| name));
+        let content: Vec<_> = snapshot.pack("r").into_iter().map(|(name, _)| name).collect();
         self.snapshots.push((content.clone(), snapshot));
         content
     }
@@ -261,7 +261,9 @@ fn a_database_that_has_run_keeps_its_new_image() {
     world.write(&target("16"), 2);
     let kept = |started: &[&str]| {
         let started = started.iter().map(|name| (*name).to_owned()).collect();
-        Vec::from_iter(back::kept(&world.basis.snapshot, &world.basis.live, &started))
+        back::kept(&world.basis.snapshot, &world.basis.live, &started)
+            .into_iter()
+            .collect::<Vec<_>>()
     };
     assert_eq!(kept(&["db", "worker"]), ["db"]);
     assert_eq!(kept(&["worker"]), [""; 0]);
@@ -280,9 +282,9 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
     ];
     let replaced = ["db", "cache", "web", "worker"].map(str::to_owned).into();
     let waits = order::dependencies(&services, &replaced).into_iter();
-    let waits = waits.map(|all| Vec::from_iter(all.into_iter().map(|one| one.name)).join(" "));
+    let waits = waits.map(|all| all.into_iter().map(|one| one.name).collect::<Vec<_>>().join(" "));
     assert_eq!(
-        Vec::from_iter(waits),
+        waits.into_iter().collect::<Vec<_>>(),
         ["", "db", "migrate", "cache migrate", "migrate", "migrate web", ""]
     );
 }
@@ -303,12 +305,12 @@ fn a_command_is_found_by_its_revision() {
 
 #[test]
 fn a_large_snapshot_is_stored_in_parts() {
-    let noise = hex::encode(Vec::from_iter((0..1 << 20).map(|_| rand::random::<u8>())));
+    let noise = hex::encode((0..1 << 20).map(|_| rand::random::<u8>()).collect::<Vec<_>>());
     let mut snapshot = Snapshot::default();
     snapshot.objects.insert("Secret/a".into(), noise.into());
     let parts = snapshot.pack("r");
     assert_eq!(parts.len(), 2);
-    let bytes = Vec::from_iter(parts.into_iter().flat_map(|(_, part)| part));
+    let bytes: Vec<_> = parts.into_iter().flat_map(|(_, part)| part).collect();
     assert_eq!(Snapshot::unpack(&bytes), Some(snapshot));
     assert_eq!(Snapshot::unpack(&bytes[..1000]), None);
 }
@@ -358,7 +360,7 @@ proptest! {
                 Command::Rollback => {}
                 Command::Down => world.basis.live.clear(),
             }
-            let all = Vec::from_iter(expected.iter().cycle().take(3).cloned());
+            let all = expected.iter().cycle().take(3).cloned().collect::<Vec<_>>();
             prop_assert_eq!(world.kept_images(), all);
             // An adoption drops nothing, so that a rollback finds the release that was listed just before it.
             prop_assert!(world.basis.record.good().count() <= basis::KEPT + 1);

@@ -23,8 +23,7 @@ pub const UNSTEADY_MAX: Duration = Duration::from_secs(60);
 
 /// Whether a node is [unsteady](UNSTEADY_MAX).
 pub(crate) fn has_unsteady_node(state: &State) -> bool {
-    let mut nodes = state.list(Kind::Node, None).filter_map(Object::node);
-    nodes.any(|node| node.is_unsteady())
+    state.list(Kind::Node, None).filter_map(Object::node).any(|node| node.is_unsteady())
 }
 
 /// A snapshot of a server, taken by the simulator.
@@ -188,9 +187,8 @@ fn workload_of(state: &State, pod: &Object) -> Result<Uid, String> {
     if owner.served_kind() == Some(Kind::StatefulSet) {
         return Ok(owner.uid.clone());
     }
-    let sets = state.list(Kind::ReplicaSet, Some(&pod.key().namespace));
-    let mut sets = sets.filter(|set| set.meta().uid == owner.uid);
-    let set = sets.next().ok_or_else(nobody)?;
+    let mut sets = state.list(Kind::ReplicaSet, Some(&pod.key().namespace));
+    let set = sets.find(|set| set.meta().uid == owner.uid).ok_or_else(nobody)?;
     let above = set.meta().controller().ok_or_else(nobody)?;
     Ok(above.uid.clone())
 }
@@ -213,8 +211,11 @@ fn runs_exactly(node: &ObservedNode, bound: Option<&BTreeSet<&str>>) -> CheckRes
         return Err(format!("{name} does not run pod {missing}"));
     }
     let twice = node.pods.iter().find(|(_, observed)| {
-        let each = observed.containers.values();
-        each.into_iter().any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
+        observed
+            .containers
+            .values()
+            .into_iter()
+            .any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
     });
     match twice {
         Some((uid, _)) => Err(format!("{name} runs a container of pod {uid} twice")),

@@ -37,8 +37,10 @@ struct NodeHeartbeats {
 impl NodeHeartbeats {
     /// The longest heartbeat gap of this node that could have caused an eviction committed at `now`.
     fn silence(&self, now: Time) -> Duration {
-        let ended = self.before.filter(|(end, _)| now.since(*end) < COMMIT_DELAY_MAX);
-        let ended = ended.map_or(Duration::ZERO, |(_, length)| length);
+        let ended = self
+            .before
+            .filter(|(end, _)| now.since(*end) < COMMIT_DELAY_MAX)
+            .map_or(Duration::ZERO, |(_, length)| length);
         now.since(self.last).max(ended)
     }
 }

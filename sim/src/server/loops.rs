@@ -112,8 +112,8 @@ impl Loops {
             let idle = runner.under_way.is_none();
             runner.keys.next_due().filter(|_| idle)
         });
-        let waits = self.scheduling.iter().map(|one| one.not_before);
-        let waits = waits.filter(|at| *at > Time::default());
+        let waits =
+            self.scheduling.iter().map(|one| one.not_before).filter(|at| *at > Time::default());
         let delay = self.scheduling.as_ref().and_then(|one| one.due);
         due.chain(waits).chain(delay).fold(self.resync_at, Time::min)
     }

@@ -315,8 +315,8 @@ fn listener(context: &mut Context, hub: WatchHub, feed: Feed) -> skiff_store::On
     Box::new(move |state, news| {
         let changes = match news {
             StateUpdate::Changes(changes) if drops => {
-                let kept = changes.iter().filter(|_| !rng.per_mille(DROPPED_PER_MILLE));
-                let kept: Vec<Change> = kept.cloned().collect();
+                let kept: Vec<Change> =
+                    changes.iter().filter(|_| !rng.per_mille(DROPPED_PER_MILLE)).cloned().collect();
                 hub.take(state, StateUpdate::Changes(&kept));
                 Some(changes.to_vec())
             }

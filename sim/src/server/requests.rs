@@ -290,7 +290,10 @@ fn mutated(context: &Context, write: Write) -> Write {
     } else {
         Mutation::EvictUnguarded
     });
-    let first = write.parts().next().filter(|_| is_unguarded).cloned();
+    if !is_unguarded {
+        return write;
+    }
+    let first = write.parts().next().cloned();
     first.unwrap_or(write)
 }
 

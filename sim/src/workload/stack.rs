@@ -91,7 +91,9 @@ fn ledger() -> Call {
 /// unit of quota and for node ports.
 fn change_service(rng: &mut Rng, objects: &Objects) -> Call {
     let existing: Vec<_> = objects.of_kind(Kind::Service).collect();
-    if let Some(one) = rng.pick(&existing).filter(|_| existing.len() >= SERVICES_MAX) {
+    if let Some(one) = rng.pick(&existing)
+        && existing.len() >= SERVICES_MAX
+    {
         return delete(one.key().clone());
     }
     let name = format!("service-{}", rng.index(100));

@@ -83,7 +83,7 @@ fn change(state: &State, rng: &mut Rng, node: &str) -> (&'static str, Vec<Call>,
     let all =
         [Kind::Deployment, Kind::StatefulSet].into_iter().flat_map(|kind| state.list(kind, None));
     let key = rng
-        .pick(&Vec::from_iter(all.filter(|one| one.key().name.starts_with("old"))))
+        .pick(&all.filter(|one| one.key().name.starts_with("old")).collect::<Vec<_>>())
         .unwrap()
         .key()
         .clone();
@@ -186,8 +186,11 @@ fn outcome(before: &State, after: &State, scenario: &Scenario) -> (usize, usize,
         .filter(|pod| pod.pod().unwrap().node.is_none() && !old.contains(&pod.meta().uid))
         .count();
     // A plan reports what happens to the pods that have a node now, and not a pod that gets one only for a moment.
-    let bound = before.list(Kind::Pod, None).filter(|pod| pod.pod().unwrap().node.is_some());
-    let bound: BTreeSet<&Uid> = bound.map(|pod| &pod.meta().uid).collect();
+    let bound: BTreeSet<&Uid> = before
+        .list(Kind::Pod, None)
+        .filter(|pod| pod.pod().unwrap().node.is_some())
+        .map(|pod| &pod.meta().uid)
+        .collect();
     let events = after.list(Kind::Event, None).map(Object::to_value);
     let preempted = events
         .filter(|event| {
@@ -227,7 +230,7 @@ fn plans_come_true_in_random_scenarios() {
 }
 
 fn plans_come_true(scenarios: u64) {
-    let results = Vec::from_iter((0..scenarios).map(|seed| compare(seed, seed)));
+    let results: Vec<_> = (0..scenarios).map(|seed| compare(seed, seed)).collect();
     // About one scenario in a hundred can end in several ways, as docs/plan.md says. `compare` has checked that each of
     // their plans warned of it. Timing is the cause only if the plan comes true with another one.
     for (seed, result) in (0..).zip(&results) {
@@ -235,7 +238,7 @@ fn plans_come_true(scenarios: u64) {
             result.is_ok() || (1..=20).any(|other| compare(seed, seed + other).is_ok());
         assert!(comes_true, "{result:?}");
     }
-    let wrong = Vec::from_iter(results.iter().filter(|one| one.is_err()));
+    let wrong: Vec<_> = results.iter().filter(|one| one.is_err()).collect();
     assert!(wrong.len() <= results.len() / 50, "{wrong:#?}");
     assert!(
         results.iter().flatten().filter(|(pending, _)| *pending > 0).count() > results.len() / 10

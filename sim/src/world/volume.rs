@@ -146,7 +146,8 @@ impl ClusterVolume {
             if let Some(has_pod) = agent.has_pod(ORDERS) {
                 self.volume.want_open(node, has_pod);
             }
-            if let Some((server, sent)) = self.polls.get(&node).filter(|_| agent.is_up())
+            if let Some((server, sent)) = self.polls.get(&node)
+                && agent.is_up()
                 && *sent != self.volume.report(node)
             {
                 self.answer(context, node, *server);
@@ -165,7 +166,10 @@ impl ClusterVolume {
     /// Sometimes starts a fault of the volume, or returns the start and end of an outage of its primary. These depend
     /// on the placement, so they cannot be drawn in advance.
     pub(super) fn disturb(&mut self, context: &mut Context) -> Option<(FaultAction, FaultAction)> {
-        let record = self.record.as_ref().filter(|_| !context.calm)?;
+        let record = self.record.as_ref()?;
+        if context.calm {
+            return None;
+        }
         let rate = if self.volume.is_resyncing() { FAULTS_PER_MILLE.1 } else { FAULTS_PER_MILLE.0 };
         if context.options.has(Fault::Crash) && context.rng.per_mille(rate) {
             context.log(format_args!("fault: volume {}", self.volume.inject_fault()));
@@ -194,9 +198,10 @@ impl ClusterVolume {
                 && record.placement.copies.len() == 2
                 && Some(record.placement.size_bytes) >= requested
         });
-        match is_settled {
-            true => self.volume.why_not_healed(),
-            false => Some(format!("the volume has not settled: {:?}", self.record)),
+        if is_settled {
+            self.volume.why_not_healed()
+        } else {
+            Some(format!("the volume has not settled: {:?}", self.record))
         }
     }
 }

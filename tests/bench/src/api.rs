@@ -73,7 +73,7 @@ pub(crate) fn baseline(binary: &Path) -> Vec<Row> {
         Row::new(
             &format!("{name}, concurrency 64: server CPU / the other build's"),
             "×",
-            &Vec::from_iter(ratios),
+            &ratios.into_iter().collect::<Vec<_>>(),
         )
     };
     vec![

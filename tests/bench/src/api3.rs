@@ -52,8 +52,7 @@ fn against_one(connections: usize) -> Vec<Row> {
     let mut three = Cluster::servers(SERVERS);
     let leader = three.leader();
     let pids: Vec<Pid> = (0..SERVERS).map(|at| three.process(at).pid()).collect();
-    let others = (0..SERVERS).filter(|at| *at != leader);
-    let others: Vec<Pid> = others.map(|at| pids[at]).collect();
+    let others: Vec<Pid> = (0..SERVERS).filter(|at| *at != leader).map(|at| pids[at]).collect();
     let shapes = [
         LoadSetup {
             name: "one server",

@@ -93,8 +93,7 @@ impl Rounds {
 }
 
 fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
-    let pairs = ours.iter().zip(theirs);
-    pairs.map(|(ours, theirs)| ours / theirs).collect()
+    ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect()
 }
 
 /// The seconds from the edit to the first new answer, and to the end of the command.
@@ -105,6 +104,6 @@ fn measure(developer: &Developer, version: &str, command: &str, request: &str) -
         date +%s.%N; wait $!; date +%s.%N"
     );
     let output = developer.shell(&script).ok();
-    let times = Vec::from_iter(output.lines().map(|line| line.parse::<f64>().expect("a time")));
+    let times: Vec<_> = output.lines().map(|line| line.parse::<f64>().expect("a time")).collect();
     [times[1] - times[0], times[2] - times[0]]
 }

@@ -42,7 +42,7 @@ pub(crate) fn journal() -> Vec<Row> {
         Row::new(
             "creates/s, concurrency 64: with / without the journal",
             "×",
-            &Vec::from_iter(ratios),
+            &ratios.into_iter().collect::<Vec<_>>(),
         )
         .at_least(0.9),
     ]
@@ -78,9 +78,11 @@ fn measure(mut cluster: Cluster, nodes: u64) -> Vec<Row> {
             .next()
             .map_or(Ok(()), |pod| Err(pod["status"].to_string()))
     });
-    let file = cluster.manifest(&Vec::from_iter(
-        (0..50).map(|number| given::deployment(&format!("new-{number}"), 3, given::FOREVER)),
-    ));
+    let file = cluster.manifest(
+        &(0..50)
+            .map(|number| given::deployment(&format!("new-{number}"), 3, given::FOREVER))
+            .collect::<Vec<_>>(),
+    );
     let (_ui, origin, code) = start_ui(&cluster.kubeconfig(), cluster.temp_dir());
     let token =
         skiff::run(Command::new("curl").args(["-s", "-d", &code, &format!("{origin}/login")])).ok();

@@ -99,8 +99,7 @@ fn kill_leaders(mut group: impl Group, kills: u32) -> FailoverResults {
     let lost: BTreeSet<String> = (0..group.endpoints().len())
         .flat_map(|server| {
             let stored = group.stored(server);
-            let missing = acknowledged.difference(&stored).cloned();
-            missing.collect::<Vec<_>>()
+            acknowledged.difference(&stored).cloned().collect::<Vec<_>>()
         })
         .collect();
     FailoverResults { first, all, acknowledged: acknowledged.len(), lost: lost.len() }

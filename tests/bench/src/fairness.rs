@@ -24,24 +24,26 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     cluster.api().create(CONFIG_MAPS, &given::config_map("probe", "value", ""));
     let mut rows = Vec::new();
     for kind in [Kind::Lists, Kind::Watches, Kind::Writes] {
-        let rounds = Vec::from_iter((0..rounds).map(|round| {
-            // New users have full budgets.
-            let [user, flooder] = ["user", "flooder"]
-                .map(|name| cluster.editor(&format!("{name}-{kind:?}-{round}").to_lowercase()));
-            let calm = p99(&user, ROUND);
-            let flood = Flood::start(&flooder, kind);
-            let (onset, beside) = (p99(&user, ONSET), p99(&user, ROUND));
-            assert_eq!(flood.counts.failed.load(Ordering::Relaxed), 0);
-            let rejected = flood.counts.rejected.load(Ordering::Relaxed) as f64;
-            drop(flood);
-            wait::pause(Duration::from_millis(500));
-            [calm, onset, beside, beside / calm, rejected]
-        }));
+        let rounds: Vec<_> = (0..rounds)
+            .map(|round| {
+                // New users have full budgets.
+                let [user, flooder] = ["user", "flooder"]
+                    .map(|name| cluster.editor(&format!("{name}-{kind:?}-{round}").to_lowercase()));
+                let calm = p99(&user, ROUND);
+                let flood = Flood::start(&flooder, kind);
+                let (onset, beside) = (p99(&user, ONSET), p99(&user, ROUND));
+                assert_eq!(flood.counts.failed.load(Ordering::Relaxed), 0);
+                let rejected = flood.counts.rejected.load(Ordering::Relaxed) as f64;
+                drop(flood);
+                wait::pause(Duration::from_millis(500));
+                [calm, onset, beside, beside / calm, rejected]
+            })
+            .collect();
         let row = |at: usize, name: &str, unit| {
             Row::new(
                 &format!("{kind:?}: {name}"),
                 unit,
-                &Vec::from_iter(rounds.iter().map(|round| round[at])),
+                &rounds.iter().map(|round| round[at]).collect::<Vec<_>>(),
             )
         };
         rows.extend([

@@ -76,8 +76,7 @@ const BENCHES: [Bench; 38] = [
     bench("fairness", |options| fairness::rows(options.rounds)),
     bench("journal", |_| diagnostics::journal()),
     bench("status", |options| {
-        let rows = options.binary.as_deref().map(|other| status::rows(other, options.pods));
-        rows.unwrap_or_default()
+        options.binary.as_deref().map(|other| status::rows(other, options.pods)).unwrap_or_default()
     }),
     bench("plan", |options| diagnostics::large(options.pods)),
     bench("deploy", |options| deploy::rows(options.rounds, options.binary.as_deref())),

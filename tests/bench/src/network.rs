@@ -32,7 +32,7 @@ fn row(mode: &str, rounds: u32) -> Row {
     let net = WireguardWorld::new(Hosts::new(2), 2, &["--network", mode]);
     net.install_wireguard_go();
     let pods = net.world.pods();
-    let rates = Vec::from_iter((0..rounds).map(|_| megabits_per_second(&pods[0], &pods[1])));
+    let rates: Vec<_> = (0..rounds).map(|_| megabits_per_second(&pods[0], &pods[1])).collect();
     let path = match mode {
         "direct" => "direct routes",
         "vxlan" => "VXLAN",

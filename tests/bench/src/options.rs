@@ -94,7 +94,9 @@ impl Options {
         }
         let comparison =
             options.names.iter().find(|name| ["baseline", "status"].contains(&name.as_str()));
-        if let Some(name) = comparison.filter(|_| options.binary.is_none()) {
+        if let Some(name) = comparison
+            && options.binary.is_none()
+        {
             return Err(format!("{name} needs --binary FILE"));
         }
         Ok(options)

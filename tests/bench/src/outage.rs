@@ -48,8 +48,11 @@ fn with(all: usize, outages: u32) -> Vec<Row> {
         for (name, account) in load.stop() {
             log_failures(&name, &account);
             let over = account.failures_since(0);
-            let over = over.map(|failure| failure.sent_ms + failure.took_ms);
-            let over = over.max().unwrap_or(0).saturating_sub(lost_ms);
+            let over = over
+                .map(|failure| failure.sent_ms + failure.took_ms)
+                .max()
+                .unwrap_or(0)
+                .saturating_sub(lost_ms);
             failing.entry(name).or_default().push(count(over) / 1000.0);
         }
         testbed.restore_the_node();
@@ -60,6 +63,5 @@ fn with(all: usize, outages: u32) -> Vec<Row> {
         let what = format!("{all} replicas, {name}: until nothing fails");
         Row::new(&what, "s", seconds).at_most(SERVED_MAX)
     });
-    let rows = [whole, longest.at_most(SERVED_MAX)].into_iter().chain(failing);
-    rows.collect()
+    [whole, longest.at_most(SERVED_MAX)].into_iter().chain(failing).collect()
 }

@@ -63,7 +63,7 @@ fn summarize(samples: &[Sample], settings: Settings) -> Vec<Row> {
         let [ours, swarm, nomad] = Orchestrator::ALL.map(|orchestrator| {
             let alike = samples.iter().filter(|sample| sample.what == *what);
             let own = alike.filter(|sample| sample.orchestrator == orchestrator);
-            let values = Vec::from_iter(own.map(|sample| sample.value));
+            let values: Vec<_> = own.map(|sample| sample.value).collect();
             Row::new(&format!("{what}: {orchestrator}"), first.unit, &values)
         });
         let ratio = Row::new(&format!("{what}: of Swarm's"), "×", &[ours.value / swarm.value]);
@@ -93,7 +93,7 @@ mod tests {
         let samples =
             [(skiff, 1.0), (swarm, 4.0), (nomad, 7.0), (skiff, 2.0), (skiff, 9.0)].map(sample);
         let rows = summarize(&samples, Settings::Defaults);
-        assert_eq!(Vec::from_iter(rows.iter().map(|row| row.value)), [2.0, 4.0, 7.0, 0.5]);
+        assert_eq!(rows.iter().map(|row| row.value).collect::<Vec<_>>(), [2.0, 4.0, 7.0, 0.5]);
         assert!(rows[3].target.is_some());
         assert!(summarize(&samples, Settings::Tuned)[3].target.is_none());
     }

@@ -63,8 +63,7 @@ impl Row {
 
 /// The ratios of rounds that followed each other.
 pub(crate) fn ratios(ours: &[f64], theirs: &[f64]) -> Vec<f64> {
-    let pairs = ours.iter().zip(theirs);
-    pairs.map(|(ours, theirs)| ours / theirs).collect()
+    ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect()
 }
 
 /// One benchmark's rows, with the commit and machine that produced them.

@@ -40,7 +40,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
         skiff.push(with_skiff(cluster, &format!("copy{round}"), &original));
         restic.push(with_restic(&minio, &endpoint, &password, &original));
     }
-    let ratios = Vec::from_iter(skiff.iter().zip(&restic).map(|(skiff, restic)| skiff / restic));
+    let ratios: Vec<_> = skiff.iter().zip(&restic).map(|(skiff, restic)| skiff / restic).collect();
     vec![
         Row::new("skiff backup restore", "s", &skiff),
         Row::new("restic restore", "s", &restic),

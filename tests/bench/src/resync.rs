@@ -33,7 +33,7 @@ pub(crate) fn rows(rounds: u32, other: Option<&Path>) -> Vec<Row> {
         let theirs = skiff::with_binary(other, || measure(rounds));
         rows.extend(theirs.rows("the other build"));
         let pairs = own.from_process.iter().zip(&theirs.from_process);
-        let ratios = Vec::from_iter(pairs.map(|(ours, theirs)| ours / theirs));
+        let ratios: Vec<_> = pairs.map(|(ours, theirs)| ours / theirs).collect();
         rows.push(Row::new("resync, relative to the other build", "x", &ratios).at_most(0.1));
     }
     rows

@@ -42,7 +42,7 @@ pub(crate) fn rows() -> Vec<Row> {
         Row::new(
             &format!("{name}, concurrency 64: user / administrator"),
             "×",
-            &Vec::from_iter(ratios),
+            &ratios.into_iter().collect::<Vec<_>>(),
         )
         .at_least(0.97)
     };

@@ -72,10 +72,10 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     }
     // The volumes that a rollback has replaced are its point, so taking it back copies nothing.
     let take_back = |_| seconds(&developer, "skiff rollback --with-data --yes");
-    let switches = Vec::from_iter((0..rounds).map(take_back));
+    let switches: Vec<_> = (0..rounds).map(take_back).collect();
     let failures = developer.ok("wc -l <~/failures");
     let failures = failures.trim().parse().expect("a count");
-    let ratios = Vec::from_iter(rollbacks.iter().zip(&copies).map(|(ours, cp)| ours / cp));
+    let ratios: Vec<_> = rollbacks.iter().zip(&copies).map(|(ours, cp)| ours / cp).collect();
     vec![
         Row::new("first restore point", "s", &[first]),
         Row::new("later restore point", "s", &points).at_most(5.0),

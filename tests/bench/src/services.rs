@@ -116,11 +116,14 @@ impl ServicesTestbed {
         let ready_ms = wait_until_ready(&api, &name);
         wait::pause(AFTER);
         let accounts = stop(loads);
-        let reached = accounts.iter().map(|account| {
-            let late = account.failures_since(0).map(|one| one.sent_ms + one.took_ms);
-            late.max().unwrap_or(0).saturating_sub(ready_ms)
-        });
-        let reached = reached.max().unwrap_or(0);
+        let reached = accounts
+            .iter()
+            .map(|account| {
+                let late = account.failures_since(0).map(|one| one.sent_ms + one.took_ms);
+                late.max().unwrap_or(0).saturating_sub(ready_ms)
+            })
+            .max()
+            .unwrap_or(0);
         remove(&api, &name);
         count(reached)
     }
@@ -145,8 +148,7 @@ impl ServicesTestbed {
 }
 
 fn stop(loads: Vec<Steady>) -> Vec<StreamStats> {
-    let accounts = loads.into_iter().flat_map(|load| load.stop().into_values());
-    accounts.collect()
+    loads.into_iter().flat_map(|load| load.stop().into_values()).collect()
 }
 
 /// Creates the background Services, whose endpoints receive no traffic.

@@ -92,7 +92,7 @@ fn echo_p99_ms(mut command: Command) -> f64 {
         began.elapsed()
     });
     // Discard the first keystroke, which includes session setup.
-    let mut times = Vec::from_iter(echoes).split_off(1);
+    let mut times = echoes.into_iter().collect::<Vec<_>>().split_off(1);
     child.wait().expect("the client exits");
     times.sort();
     times[KEYS * 99 / 100].as_secs_f64() * 1000.0

@@ -110,11 +110,14 @@ impl Testbed {
             let accounts = load.stop();
             let failed: u64 = accounts.values().map(|account| account.failed).sum();
             let why = || {
-                let mut all = accounts.iter().flat_map(|(name, account)| {
-                    let first = account.failures.first();
-                    first.map(|failure| format!("{name}: {}", failure.why))
-                });
-                all.next().unwrap_or_default()
+                accounts
+                    .iter()
+                    .flat_map(|(name, account)| {
+                        let first = account.failures.first();
+                        first.map(|failure| format!("{name}: {}", failure.why))
+                    })
+                    .next()
+                    .unwrap_or_default()
             };
             if failed == 0 { Ok(()) } else { Err(why()) }
         });
@@ -184,9 +187,10 @@ impl Testbed {
     pub(crate) fn wait_until_served_elsewhere(&self) {
         let namespace = self.inside.namespace();
         let mut pending = wait::until("all replicas are ready elsewhere", READY_TIMEOUT, || {
-            let pods = self.pods().into_iter();
-            let ready =
-                pods.filter(|pod| condition(pod, "Ready") == "True" && node_of(pod) != LOST);
+            let ready = self
+                .pods()
+                .into_iter()
+                .filter(|pod| condition(pod, "Ready") == "True" && node_of(pod) != LOST);
             let names: BTreeSet<_> = ready.map(|pod| text(&pod["metadata"]["name"])).collect();
             let count = names.len();
             (count >= self.replicas).then_some(names).ok_or(format!("only {count} are ready"))

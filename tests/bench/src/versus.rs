@@ -79,8 +79,7 @@ pub(crate) fn schedule(rounds: u32) -> Vec<Row> {
         side.with_control_plane(|server, processes| {
             let memory = || {
                 settle(IDLE);
-                let each = processes.iter().copied().map(crate::machine::resident_mb);
-                each.sum::<f64>()
+                processes.iter().copied().map(crate::machine::resident_mb).sum::<f64>()
             };
             let empty = memory();
             let servers = std::slice::from_ref(server);

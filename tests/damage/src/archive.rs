@@ -105,9 +105,8 @@ fn valid_entries() -> Vec<Entry> {
 
 /// Encodes an archive whose absolute paths start at `root`, and whose entries have the owner of `root`.
 fn encode(entries: &[Entry], root: &Path) -> Vec<u8> {
-    let rooted = |path: &str| match path.starts_with('/') {
-        true => format!("{}{path}", root.display()),
-        false => path.to_owned(),
+    let rooted = |path: &str| {
+        if path.starts_with('/') { format!("{}{path}", root.display()) } else { path.to_owned() }
     };
     let (owner, mut bytes) = (root.metadata().unwrap(), Vec::new());
     for entry in entries {

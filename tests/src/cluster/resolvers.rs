@@ -19,8 +19,11 @@ pub(super) fn kill_all(folder: &Path) {
 }
 
 fn found(folder: &Path, depth: usize) -> Vec<PathBuf> {
-    let dirs = fs::read_dir(folder).into_iter().flatten().flatten();
-    let dirs = dirs.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let dirs = fs::read_dir(folder)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
     let mut all = Vec::new();
     for dir in dirs.map(|entry| entry.path()) {
         if dir.ends_with("dns") {
@@ -38,7 +41,6 @@ pub(super) fn running(dir: &Path) -> Option<Pid> {
     let pid = fs::read_to_string(dir.join("pid")).ok()?;
     let line = fs::read(format!("/proc/{}/cmdline", pid.trim())).ok()?;
     let wanted = dir.as_os_str().as_encoded_bytes();
-    let mut words = line.split(|byte| *byte == 0);
-    let ours = words.any(|word| word == wanted);
+    let ours = line.split(|byte| *byte == 0).any(|word| word == wanted);
     ours.then(|| pid.trim().parse().ok().and_then(Pid::from_raw)).flatten()
 }

@@ -117,8 +117,7 @@ impl Cluster {
 
     /// The number of the first server that still has its data directory.
     pub(super) fn first_with_data(&self) -> usize {
-        let mut kept = (0..self.count()).filter(|number| self.has_data(*number));
-        kept.next().unwrap_or_default()
+        (0..self.count()).find(|number| self.has_data(*number)).unwrap_or_default()
     }
 
     /// Simulates the permanent loss of a server: kills it and deletes its data.
@@ -268,8 +267,10 @@ impl Cluster {
     #[must_use]
     pub fn urls(&self) -> String {
         let joined = self.joined.iter().map(|joined| &joined.address);
-        let all = std::iter::once(&self.address).chain(joined);
-        let urls: Vec<String> = all.map(|address| format!("https://{address}")).collect();
+        let urls: Vec<String> = std::iter::once(&self.address)
+            .chain(joined)
+            .map(|address| format!("https://{address}"))
+            .collect();
         urls.join(",")
     }
 

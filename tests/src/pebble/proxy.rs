@@ -136,8 +136,9 @@ impl PebbleProxy {
             Some(Fault::Problem(status, kind, retry_after)) => {
                 let kind = format!("urn:ietf:params:acme:error:{kind}");
                 let problem = json!({"type": kind, "detail": "injected"});
-                let header = retry_after.map(|seconds| format!("Retry-After: {seconds}\r\n"));
-                let header = header.unwrap_or_default();
+                let header = retry_after
+                    .map(|seconds| format!("Retry-After: {seconds}\r\n"))
+                    .unwrap_or_default();
                 format!("HTTP/1.1 {status} Injected\r\n{header}\r\n{problem}").into_bytes()
             }
         };

@@ -70,7 +70,7 @@ impl Lab {
                 condition(pod, "Ready") == "True" && pod["metadata"]["deletionTimestamp"].is_null()
             };
             require(own().filter(is_ready).count() >= count, || {
-                format!("{app} lacks ready pods: {:?}", Vec::from_iter(own().map(summary)))
+                format!("{app} lacks ready pods: {:?}", own().map(summary).collect::<Vec<_>>())
             })?;
             for pod in own().filter(is_ready).filter(|_| app != "db") {
                 let machine = text(&pod["spec"]["nodeName"])[1..].parse().expect("a machine");
@@ -90,9 +90,9 @@ impl Lab {
     /// Whether `skiff status` reports no problem, and the volume has its two copies.
     pub(super) fn is_well(&self) -> Check {
         let problems = self.findings()?.into_iter().filter(|one| one["severity"] != "info");
-        let lines = problems
-            .map(|one| format!("{} {}: {}", one["cause"], one["object"]["name"], one["evidence"]));
-        let lines = Vec::from_iter(lines);
+        let lines: Vec<_> = problems
+            .map(|one| format!("{} {}: {}", one["cause"], one["object"]["name"], one["evidence"]))
+            .collect();
         require(lines.is_empty(), || lines.join("; "))?;
         self.copies().map(drop)
     }

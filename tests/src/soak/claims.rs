@@ -92,7 +92,7 @@ impl Lab {
                 }
             });
             let log = self.shell(self.operator, &format!("skiff logs {name}")).out;
-            let log = Vec::from_iter(log.split_whitespace()).join(" ");
+            let log = log.split_whitespace().collect::<Vec<_>>().join(" ");
             self.note(&format!("m{machine}: {log:.200}"));
             require(has_passed, || format!("pg_checksums on m{machine}: {log}"))
         })

@@ -42,8 +42,7 @@ struct Campaign<'a> {
 /// The names of all steps, one on each line.
 #[must_use]
 pub fn table() -> String {
-    let names = steps::all().map(|step| format!("{step}\n"));
-    names.chain([format!("{LOSS}\n")]).collect()
+    steps::all().map(|step| format!("{step}\n")).chain([format!("{LOSS}\n")]).collect()
 }
 
 /// Runs the campaign, and prints its timeline.

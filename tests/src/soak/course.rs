@@ -92,9 +92,10 @@ impl Round<'_> {
             if course.is_flapping && changed.elapsed() > phase {
                 // Nobody asks `status` while a machine boots.
                 course.known.record(false);
-                match is_present {
-                    true => self.lab.lift(&self.faults),
-                    false => self.lab.inject_again(&self.faults),
+                if is_present {
+                    self.lab.lift(&self.faults)
+                } else {
+                    self.lab.inject_again(&self.faults)
                 }
                 (is_present, changed) = (!is_present, Instant::now());
             }
@@ -118,9 +119,10 @@ impl Round<'_> {
         let is_told = self.is_told(course, is_outage && serves.is_err())?;
         // Whoever flushes the firewall opens the machine, until the agent has restored its rules.
         let is_closed = || self.lab.is_closed(self.inside);
-        Closed.check(match self.any_has(Property::Flushes) {
-            true => within(LIMIT, is_closed),
-            false => is_closed(),
+        Closed.check(if self.any_has(Property::Flushes) {
+            within(LIMIT, is_closed)
+        } else {
+            is_closed()
         })?;
         if self.must_serve() && is_outage {
             let evidence = |why| format!("no failover: {why}; {}", course.visits.summary());
@@ -192,10 +194,7 @@ impl Round<'_> {
         }
         let copies = self.lab.copies().map(drop);
         course.has_had_two_copies = copies.is_ok();
-        match course.began.elapsed() > REBUILD_MAX {
-            true => copies,
-            false => Ok(()),
-        }
+        if course.began.elapsed() > REBUILD_MAX { copies } else { Ok(()) }
     }
 
     /// Does daily work on the degraded cluster.

@@ -182,7 +182,7 @@ impl Lab {
         self.shell(0, &apply).ok();
         self.database(0).initialize(1);
 
-        let load = Load::light(&Vec::from_iter(self.numbers().map(|one| self.database(one))));
+        let load = Load::light(&self.numbers().map(|one| self.database(one)).collect::<Vec<_>>());
         wait::until("the stack works", SETUP_MAX, || self.works(&load));
         self.schedule_backups();
         self.add_alert_targets();
@@ -209,9 +209,10 @@ impl Lab {
         let address = self.hosts().own_address();
         let is_failing = Arc::clone(&self.is_bucket_failing);
         let proxy = Proxy::start(&address, &self.minio.address, move |_| {
-            match is_failing.load(Ordering::Relaxed) {
-                true => (bucket::Fault::Error(500, "InternalError"), None),
-                false => (bucket::Fault::None, None),
+            if is_failing.load(Ordering::Relaxed) {
+                (bucket::Fault::Error(500, "InternalError"), None)
+            } else {
+                (bucket::Fault::None, None)
             }
         });
         let mut secret = bucket::secret(&proxy.endpoint, self.minio.keys());

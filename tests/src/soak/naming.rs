@@ -27,7 +27,7 @@ pub(super) struct Truth {
 impl Truth {
     pub(super) fn of(lab: &Lab, faults: &[(&Fault, usize)]) -> Self {
         let own = faults.iter().flat_map(|(fault, _)| fault.causes.split(' '));
-        let mut causes = Vec::from_iter(own);
+        let mut causes: Vec<_> = own.into_iter().collect();
         // Two faults can end the quorum, or keep an agent from starting.
         match faults {
             [(_, one), (_, other)] if one == other => {
@@ -39,7 +39,7 @@ impl Truth {
         if lab.machines.count() < 3 {
             causes.extend(WITHOUT_LEADER);
         }
-        let mut machines = Vec::from_iter(faults.iter().map(|(_, at)| *at));
+        let mut machines: Vec<_> = faults.iter().map(|(_, at)| *at).collect();
         // Nobody can tell which end of a path is broken, nor which of two clocks is wrong.
         let has_two_ends = |name: &str| {
             name == "one-path-cut" || (name.starts_with("clock-") && lab.machines.count() == 2)
@@ -67,7 +67,7 @@ impl Truth {
         let found = findings.iter().find(|one| self.is_told_by(one));
         found.map(|one| text(&one["cause"])).ok_or_else(|| {
             let word = |one: &Value| format!("{} {}", one["cause"], one["object"]["name"]);
-            let named = Vec::from_iter(findings.iter().map(word)).join(", ");
+            let named = findings.iter().map(word).collect::<Vec<_>>().join(", ");
             format!("status names [{named}], but the truth is {self:?}")
         })
     }

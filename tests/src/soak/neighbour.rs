@@ -111,9 +111,9 @@ impl Lab {
                     let probe = *probe;
                     scope.spawn(move || probe.gets_through().then_some(probe))
                 };
-                let started = Vec::from_iter(probes.iter().map(start));
+                let started: Vec<_> = probes.iter().map(start).collect();
                 let ended = started.into_iter().map(|one| one.join().expect("no panic"));
-                Vec::from_iter(ended.flatten())
+                ended.flatten().collect::<Vec<_>>()
             })
         };
         let open = netns::inside(&self.hosts().namespace_file(OUTSIDE), all_at_once);

@@ -27,8 +27,10 @@ impl Lab {
             are_consecutive(&format!("the claim on m{machine}"), runs.collect())?;
         }
         for name in ["db", "fenced"] {
-            let all = self.numbers().flat_map(|one| self.record(one, "writers"));
-            let lines = all.filter_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
+            let lines = self
+                .numbers()
+                .flat_map(|one| self.record(one, "writers"))
+                .filter_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
             are_consecutive(&format!("the pod {name}-0"), by_time(lines))?;
         }
         Ok(())
@@ -51,7 +53,7 @@ fn by_time(lines: impl Iterator<Item = String>) -> Vec<String> {
         let (time, run) = line.split_once(' ')?;
         Some((time.parse::<f64>().ok()?, run.to_owned()))
     };
-    let mut writes = Vec::from_iter(lines.filter_map(parse));
+    let mut writes: Vec<_> = lines.filter_map(parse).collect();
     writes.sort_by(|one, other| one.0.total_cmp(&other.0));
     writes.into_iter().map(|(_, run)| run).collect()
 }
@@ -59,7 +61,9 @@ fn by_time(lines: impl Iterator<Item = String>) -> Vec<String> {
 fn are_consecutive(what: &str, mut runs: Vec<String>) -> Check {
     require(!runs.is_empty(), || format!("{what} has logged nothing"))?;
     runs.dedup();
-    require(BTreeSet::from_iter(&runs).len() == runs.len(), || format!("{what} had two writers"))
+    require(runs.iter().collect::<BTreeSet<_>>().len() == runs.len(), || {
+        format!("{what} had two writers")
+    })
 }
 
 #[cfg(test)]

@@ -89,14 +89,15 @@ impl Campaign<'_> {
 
     /// Plants the bug, if there is one, and lists the steps that this Skiff can take.
     fn turns(&self, options: &Options) -> Vec<Turn> {
-        let mut named = Vec::from_iter(options.steps.iter().map(String::as_str));
+        let mut named: Vec<_> = options.steps.iter().map(String::as_str).collect();
         if let Some(bug) = options.plant.and_then(plant::in_releases) {
             self.workstation.wrap_skiff(&bug.script);
             named.extend(bug.steps);
         }
-        let mut turns: Vec<Turn> = match named.is_empty() {
-            true => steps::random(options.seed).take(options.step_count).collect(),
-            false => Vec::from_iter(named.iter().map(|text| text.parse().expect("a step"))),
+        let mut turns: Vec<Turn> = if named.is_empty() {
+            steps::random(options.seed).take(options.step_count).collect()
+        } else {
+            named.iter().map(|text| text.parse().expect("a step")).collect::<Vec<_>>()
         };
         for turn in &mut turns {
             turn.disturbance.take_if(|_| options.is_without_faults);
@@ -181,10 +182,7 @@ impl Campaign<'_> {
     /// Observes until the model accepts what it sees, or the time is up.
     fn settle(&mut self, intent: &Intent, report: &Report) -> Result<(), Violation> {
         let began = Instant::now();
-        let limit = match report.had_fault {
-            true => LIMIT_AFTER_FAULT,
-            false => LIMIT,
-        };
+        let limit = if report.had_fault { LIMIT_AFTER_FAULT } else { LIMIT };
         // The command has waited for its result, so not even the first answer after it may be a wrong one.
         let is_prompt = intent.step != Step::Undo
             && !report.had_fault
@@ -256,7 +254,9 @@ impl Campaign<'_> {
         let logs = volumes.filter_map(|volume| fs::read(volume.join("starts")).ok());
         let parse = |log: Vec<u8>| {
             let lines = log.split(|byte| *byte == b'\n');
-            Vec::from_iter(lines.filter_map(|line| serde_json::from_slice::<Process>(line).ok()))
+            lines
+                .filter_map(|line| serde_json::from_slice::<Process>(line).ok())
+                .collect::<Vec<_>>()
         };
         logs.flat_map(parse).collect()
     }

@@ -39,9 +39,8 @@ impl Forecast {
         let risks = lab.query("status --risks")?;
         let losses = risks["losses"].as_array().into_iter().flatten();
         let own = losses.filter(|one| one["machine"] == format!("m{machine}"));
-        let downtimes = BTreeMap::from_iter(
-            own.map(|one| (text(&one["application"]), one["downtime"].clone())),
-        );
+        let downtimes: BTreeMap<_, _> =
+            own.map(|one| (text(&one["application"]), one["downtime"].clone())).collect();
         require(!downtimes.is_empty(), || format!("no loss of m{machine} is in {risks}"))?;
         Ok(Self { downtimes, seen_down: BTreeSet::new() })
     }
@@ -75,6 +74,6 @@ impl Forecast {
     /// The applications that it expects to be down.
     pub(super) fn summary(&self) -> String {
         let affected = self.downtimes.iter().filter(|(_, one)| one["kind"] != "none");
-        Vec::from_iter(affected.map(|(name, one)| format!("{name} {one}"))).join(", ")
+        affected.map(|(name, one)| format!("{name} {one}")).collect::<Vec<_>>().join(", ")
     }
 }

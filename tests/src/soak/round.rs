@@ -64,7 +64,7 @@ impl<'a> Round<'a> {
         let machines = wait::until("the volume is in sync", SETUP_MAX, || lab.copies());
         let place =
             |(fault, target): &(&'static Fault, Target)| (*fault, machines[*target as usize]);
-        let faults = Vec::from_iter(plan.faults.iter().map(place));
+        let faults: Vec<_> = plan.faults.iter().map(place).collect();
         lab.spare_operator(&faults);
         let first = faults[0].1;
         lab.route_neighbour(first);
@@ -92,9 +92,10 @@ impl<'a> Round<'a> {
     /// The StatefulSets that exist only in this round, with their machines.
     fn claims(&self) -> impl Iterator<Item = (&'static str, usize)> {
         [IDLE, FILES].into_iter().filter_map(|name| {
-            let mut faults = self.faults.iter();
-            let (_, machine) =
-                faults.find(|(fault, _)| fault.properties.contains(&Property::Claim(name)))?;
+            let (_, machine) = self
+                .faults
+                .iter()
+                .find(|(fault, _)| fault.properties.contains(&Property::Claim(name)))?;
             Some((name, *machine))
         })
     }

@@ -43,7 +43,7 @@ pub(super) fn draw(seed: u64, purpose: &str, index: usize, end: u16) -> u16 {
 /// Endless faults, of which each occurs once before any is repeated.
 pub(super) fn deck(seed: u64) -> impl Iterator<Item = &'static Fault> {
     (0..).flat_map(move |pass| {
-        let mut all = Vec::from_iter(FAULTS.iter().filter(|one| one.blocked_by.is_none()));
+        let mut all: Vec<_> = FAULTS.iter().filter(|one| one.blocked_by.is_none()).collect();
         all.sort_by_cached_key(|one| draw(seed, one.name, pass, u16::MAX));
         all
     })
@@ -59,7 +59,7 @@ pub(super) fn random(seed: u64, machines: usize) -> impl Iterator<Item = Plan> {
             let is_single = one.has(Property::Single) || other.has(Property::Single);
             draw("count", 3) > 0 && !is_single && (machines > 1 || one.layer != other.layer)
         };
-        let mut chosen = Vec::from_iter([one].into_iter().chain(deck.next_if(goes_with)));
+        let mut chosen: Vec<_> = [one].into_iter().chain(deck.next_if(goes_with)).collect();
         chosen.sort_by_key(|one| one.layer);
         // The primary has the most to lose, so it is chosen twice as often.
         let first = usize::from(draw("first", 4)) % 3 % machines;
@@ -117,7 +117,7 @@ impl fmt::Display for Plan {
             .faults
             .iter()
             .map(|(fault, target)| format!("{}@{}", fault.name, TARGETS[*target as usize].1));
-        f.write_str(&Vec::from_iter(each).join("+"))?;
+        f.write_str(&each.into_iter().collect::<Vec<_>>().join("+"))?;
         let flapping = if self.is_flapping { ":flapping" } else { "" };
         self.length.map_or(Ok(()), |length| write!(f, ":{}{flapping}", length.as_secs()))
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     fn covers_the_table(machines: usize) {
-        let plans = Vec::from_iter(random(7, machines).take(FAULTS.len()));
+        let plans: Vec<_> = random(7, machines).take(FAULTS.len()).collect();
         assert!(plans.iter().any(|plan| plan.is_flapping));
         for fault in FAULTS {
             let mut all = plans.iter().flat_map(|plan| &plan.faults);

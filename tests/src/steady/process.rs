@@ -76,8 +76,7 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
     };
     let (clients, interval) = (number("CLIENTS")?, number("PACE_MS")?);
     let interval = Duration::from_millis(interval.into());
-    let streams = args.map(|text| text.parse());
-    let streams: Vec<Stream> = streams.collect::<Result<_, String>>()?;
+    let streams: Vec<Stream> = args.map(|text| text.parse()).collect::<Result<_, String>>()?;
     let stop = Arc::new(AtomicBool::new(false));
     let stop_flag = Arc::clone(&stop);
     std::thread::spawn(move || {

@@ -81,8 +81,12 @@ fn secrets_stay_hidden(cluster: &Cluster, terminal: &Terminal) {
         "stringData": {"DB_HOST": SECRET}});
     cluster.apply(&[secret, broken]);
     let causes = |report: &Value| -> Vec<String> {
-        let findings = report["findings"].as_array().expect("findings").iter();
-        findings.map(|entry| text(&entry["rootCause"])).collect()
+        report["findings"]
+            .as_array()
+            .expect("findings")
+            .iter()
+            .map(|entry| text(&entry["rootCause"]))
+            .collect()
     };
     let status = wait::until("both see the failure", PODS_MAX, || {
         let whole = cluster.api().get("/skiff/v1/status");

@@ -57,6 +57,6 @@ fn only_applied_objects_without_data_are_pruned() {
             "persistentvolumeclaim/data pruned",
         ),
     ] {
-        assert_eq!(Vec::from_iter(apply("kept", flags).ok().lines().skip(1)), [expected]);
+        assert_eq!(apply("kept", flags).ok().lines().skip(1).collect::<Vec<_>>(), [expected]);
     }
 }

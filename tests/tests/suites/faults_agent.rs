@@ -260,8 +260,7 @@ fn event(cluster: &Cluster, pod: &str, reason: &str) -> String {
     );
     wait::until(&format!("an event {reason} about {pod}"), PODS_MAX, || {
         let answer = cluster.api().send(&Call::get(&path)).json();
-        let mut messages = items(&answer).map(|event| text(&event["message"]));
-        messages.next().ok_or_else(|| answer.to_string())
+        items(&answer).map(|event| text(&event["message"])).next().ok_or_else(|| answer.to_string())
     })
 }
 

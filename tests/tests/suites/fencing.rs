@@ -115,8 +115,10 @@ fn survive(world: &mut World, fault: Fault) {
     });
     let (name, docker) = (format!("n{node}"), world.docker(node));
     if fault == Fault::SlowDocker {
-        let stubborn = "run --detach --rm --stop-timeout 14".split(' ');
-        let stubborn: Vec<_> = stubborn.chain([given::BUSYBOX, "sleep", "999"]).collect();
+        let stubborn: Vec<_> = "run --detach --rm --stop-timeout 14"
+            .split(' ')
+            .chain([given::BUSYBOX, "sleep", "999"])
+            .collect();
         docker.invoke(&stubborn).ok();
     }
     let began = Instant::now();

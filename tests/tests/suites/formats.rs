@@ -213,7 +213,7 @@ fn opens_both_copies(format: u16) {
     const NODES: [&str; 2] = ["node-1", "node-2"];
     let folder = unpack(format);
     let mut cluster = Cluster::server();
-    let mut objects = Vec::from_iter(items(&read_json(&folder, "mirrored.json")).cloned());
+    let mut objects: Vec<_> = items(&read_json(&folder, "mirrored.json")).cloned().collect();
     for object in &mut objects {
         let meta = &object["metadata"];
         object["metadata"] = json!({"name": meta["name"], "annotations": meta["annotations"]});

@@ -76,8 +76,8 @@ impl Fixture {
             let log = fs::read_to_string(&self.access_log).map_err(|why| why.to_string())?;
             // Ignore a partially written last line.
             let whole = log.rfind('\n').map_or("", |end| &log[..end]);
-            let lines = whole.lines().map(serde_json::from_str::<Value>);
-            let lines: Result<Vec<_>, _> = lines.collect();
+            let lines: Result<Vec<_>, _> =
+                whole.lines().map(serde_json::from_str::<Value>).collect();
             let mut lines = lines.map_err(|why| why.to_string())?.into_iter();
             lines.find(|line| line["path"] == path).ok_or(log)
         })

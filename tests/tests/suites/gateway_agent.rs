@@ -100,8 +100,8 @@ impl Fixture {
     /// Fetches `/` of a host over HTTPS with `curl`, trusting only the certificate `trusted`.
     fn curl(&self, host: &str, trusted: &Certificate, more: &[&str]) -> CommandOutput {
         let file = self.cluster.file("trusted.pem", &trusted.chain);
-        let port = self.https.rsplit_once(':').map(|(_, port)| port);
-        let port = port.expect("an address with a port");
+        let port =
+            self.https.rsplit_once(':').map(|(_, port)| port).expect("an address with a port");
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--show-error", "--max-time", ANSWER_MAX]);
         curl.args(["--cacert", &file, "--resolve", &format!("{host}:{port}:127.0.0.1")]);
@@ -133,8 +133,7 @@ impl Fixture {
             let mut about = items(&events).filter(|event| {
                 event["involvedObject"]["name"] == ingress && event["reason"] == reason
             });
-            let found = about.next().map(|event| text(&event["message"]));
-            found.ok_or_else(|| events.to_string())
+            about.next().map(|event| text(&event["message"])).ok_or_else(|| events.to_string())
         })
     }
 
@@ -143,10 +142,7 @@ impl Fixture {
         let secret = json!({"metadata": {"name": name}, "type": "kubernetes.io/tls", "data": data});
         let path = format!("{SECRETS}/{name}");
         let known = self.api.send(&Call::get(&path)).status == 200;
-        let call = match known {
-            true => Call::put(&path, &secret),
-            false => Call::post(SECRETS, &secret),
-        };
+        let call = if known { Call::put(&path, &secret) } else { Call::post(SECRETS, &secret) };
         let answer = self.api.send(&call);
         assert!(answer.status < 300, "{}", answer.text());
     }

@@ -89,9 +89,10 @@ fn wait_for_event(cluster: &Cluster, name: &str, words: &str) {
         let events = cluster.api().get("/api/v1/namespaces/default/events");
         let about = items(&events).filter(|event| event["involvedObject"]["name"] == name);
         let messages: Vec<String> = about.map(|event| text(&event["message"])).collect();
-        match messages.iter().any(|message| message.contains(words)) {
-            true => Ok(()),
-            false => Err(format!("{messages:?}")),
+        if messages.iter().any(|message| message.contains(words)) {
+            Ok(())
+        } else {
+            Err(format!("{messages:?}"))
         }
     });
 }

@@ -105,10 +105,12 @@ mod full {
         create_namespace(cluster, "shop");
         let load = start_database(cluster, class);
         schedule(cluster, &minio);
-        let taken = Vec::from_iter((0..count).map(|_| {
-            load.wait_for_commit(Instant::now());
-            (load.acknowledged(), parsed(cluster, "backup now")["backup"].take())
-        }));
+        let taken: Vec<_> = (0..count)
+            .map(|_| {
+                load.wait_for_commit(Instant::now());
+                (load.acknowledged(), parsed(cluster, "backup now")["backup"].take())
+            })
+            .collect();
         drop(load);
         let mut before = 0;
         for (number, (acknowledged, backup)) in taken.iter().enumerate() {

@@ -105,8 +105,8 @@ fn use_an_older_skiffs_network(world: &mut World, node: usize) {
     let (name, subnet) = (text(&old["Name"]), text(&old["IPAM"]["Config"][0]["Subnet"]));
     let mut args = ["network", "create", &name, "--subnet", &subnet].map(str::to_owned).to_vec();
     for (flag, field) in [("--label", "Labels"), ("--opt", "Options")] {
-        let entries = old[field].as_object().expect("a map").iter();
-        let entries = entries.filter(|(key, _)| *key != GATEWAY_MODE);
+        let entries =
+            old[field].as_object().expect("a map").iter().filter(|(key, _)| *key != GATEWAY_MODE);
         args.extend(entries.map(|(key, value)| format!("{flag}={key}={}", text(value))));
     }
     docker.invoke(&["network", "rm", &name]).ok();

@@ -345,8 +345,10 @@ impl Scene {
         });
         self.world.cluster.skiff("alert remove hang").ok();
         wait_until_all_is_well(&self.world.cluster);
-        let fired = alerts(&self.receiver, "/json", "firing").into_iter();
-        fired.map(|(name, at)| (name, at - broken)).collect()
+        alerts(&self.receiver, "/json", "firing")
+            .into_iter()
+            .map(|(name, at)| (name, at - broken))
+            .collect()
     }
 }
 

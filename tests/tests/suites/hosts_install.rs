@@ -251,10 +251,7 @@ fn assert_unchanged(machines: &Machines, number: usize, before: &[String]) {
     wait::until("nothing of Skiff is left", LIMIT, || {
         let mut left = footprint(machines, number);
         left.retain(|item| !before.contains(item) && !is_of_the_system(item));
-        match left.is_empty() {
-            true => Ok(()),
-            false => Err(format!("m{number}: {left:#?}")),
-        }
+        if left.is_empty() { Ok(()) } else { Err(format!("m{number}: {left:#?}")) }
     });
 }
 

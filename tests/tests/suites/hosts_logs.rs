@@ -339,7 +339,7 @@ impl Follower {
     fn awaits_lines_of(&self, pods: &[Value]) {
         let counts = || {
             let output = self.output();
-            Vec::from_iter(pods.iter().map(|pod| output.matches(&name(pod)).count()))
+            pods.iter().map(|pod| output.matches(&name(pod)).count()).collect::<Vec<_>>()
         };
         let before = counts();
         wait::until("every pod's lines arrive", PODS_MAX, || {

@@ -33,8 +33,11 @@ fn node(world: &World, number: usize) -> Value {
 
 fn condition(world: &World, number: usize) -> Value {
     let node = node(world, number);
-    let all = node["status"]["conditions"].as_array().into_iter();
-    let found = all.flatten().find(|one| one["type"] == "NetworkDegraded");
+    let found = node["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|one| one["type"] == "NetworkDegraded");
     found.cloned().unwrap_or_default()
 }
 
@@ -108,8 +111,11 @@ fn firewall_faults_are_reported_with_their_cause_and_clear_by_themselves() {
         // Allow the disk-pressure taint, because the test machine's disk may be nearly full.
         let is_untainted = |number| {
             let taints = node(&world, number)["spec"]["taints"].take();
-            let mut taints = taints.as_array().into_iter().flatten();
-            taints.all(|taint| taint["key"] == "node.kubernetes.io/disk-pressure")
+            taints
+                .as_array()
+                .into_iter()
+                .flatten()
+                .all(|taint| taint["key"] == "node.kubernetes.io/disk-pressure")
         };
         let fits = shown && (0..NODES).all(is_untainted);
         fits.then_some(()).ok_or(table)

@@ -76,11 +76,10 @@ fn requests_through_followers_survive_the_leaders_restart() {
     let mut cluster = Cluster::servers(3);
     for round in 0..3 {
         let leader = cluster.leader();
-        let followers = (0..3).filter(|number| *number != leader);
-        let followers: Vec<Identity> = followers.map(|n| cluster.identity_of(n)).collect();
+        let followers: Vec<Identity> =
+            (0..3).filter(|number| *number != leader).map(|n| cluster.identity_of(n)).collect();
         // Several clients for each follower, so that some request meets the handover.
-        let clients = followers.iter().cycle().take(8);
-        let traffic = clients.fold(Traffic::new(), Traffic::api);
+        let traffic = followers.iter().cycle().take(8).fold(Traffic::new(), Traffic::api);
         traffic.wait_for_progress();
         cluster.process(leader).terminate(SOON);
         cluster.start_server_again(leader);
@@ -106,8 +105,8 @@ mod full {
 
         let hosts = site.machines.hosts();
         let moved = [0, 1, 2].map(|number| hosts.renumber(number));
-        let edits = (0..3).map(|n| format!("s/{}:/{}:/g;", hosts.address(n), moved[n]));
-        let edits: String = edits.collect();
+        let edits: String =
+            (0..3).map(|n| format!("s/{}:/{}:/g;", hosts.address(n), moved[n])).collect();
         for number in 0..3 {
             // The first restart must return although there is no quorum.
             let restart = "timeout 90 systemctl restart skiff-server skiff-agent";
@@ -191,8 +190,8 @@ mod full {
         let kept = given::config_map("kept", "a", "b");
         cluster.api().create(CONFIG_MAPS, &kept);
         (0..3).for_each(|number| cluster.process(number).kill());
-        let moved = (0..3).map(|number| format!("{}:6443", cluster.hosts().renumber(number)));
-        let moved: Vec<String> = moved.collect();
+        let moved: Vec<String> =
+            (0..3).map(|number| format!("{}:6443", cluster.hosts().renumber(number))).collect();
         let start = |number: usize| {
             let mut command = cluster.hosts().command(number, &skiff::binary());
             command.args(["server", "--advertise", &moved[number], "--data-dir"]);
@@ -207,9 +206,10 @@ mod full {
         for number in 0..3 {
             wait::until("the kubeconfig has the new addresses", SOON, || {
                 let config = fs::read_to_string(cluster.kubeconfig_of(number)).unwrap_or_default();
-                match moved.iter().all(|address| config.contains(address)) {
-                    true => Ok(()),
-                    false => Err(format!("server {number}")),
+                if moved.iter().all(|address| config.contains(address)) {
+                    Ok(())
+                } else {
+                    Err(format!("server {number}"))
                 }
             });
             wait_for_voters(&cluster.api_of(number), &moved);
@@ -311,9 +311,12 @@ fn wait_for_voters(api: &Api, addresses: &[String]) {
         let status = api.try_send(&Call::get(STATUS))?.json();
         let members = status["members"].as_array().into_iter().flatten();
         let found: Vec<String> = members
-            .map(|one| match one["active"] == true && one["role"] != "learner" {
-                true => text(&one["address"]),
-                false => String::new(),
+            .map(|one| {
+                if one["active"] == true && one["role"] != "learner" {
+                    text(&one["address"])
+                } else {
+                    String::new()
+                }
             })
             .collect();
         (found == addresses).then_some(()).ok_or(status.to_string())

@@ -109,10 +109,13 @@ impl Site {
     }
 
     fn survive(&mut self, fault: Fault, pods: Pods) {
-        let before = self.logs.iter().map(|log| {
-            wait::until("the pod writes", PODS_MAX, || turns(log).pop().ok_or_else(String::new))
-        });
-        let before: Vec<String> = before.collect();
+        let before: Vec<String> = self
+            .logs
+            .iter()
+            .map(|log| {
+                wait::until("the pod writes", PODS_MAX, || turns(log).pop().ok_or_else(String::new))
+            })
+            .collect();
         self.fail(fault);
         let delete = "delete pods -l role=writer --wait=false";
         match pods {

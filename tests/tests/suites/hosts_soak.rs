@@ -24,7 +24,11 @@ mod full {
         let lines = include_str!("../../clients/soak/regressions.txt").lines();
         let rounds =
             lines.filter(|line| !line.starts_with('#')).filter_map(|line| line.split(' ').next());
-        campaign(&format!("--seed 101 --fault {}", Vec::from_iter(rounds).join(","))).unwrap();
+        campaign(&format!(
+            "--seed 101 --fault {}",
+            rounds.into_iter().collect::<Vec<_>>().join(",")
+        ))
+        .unwrap();
     }
 
     #[test]

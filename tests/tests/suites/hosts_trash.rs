@@ -128,8 +128,8 @@ mod full {
         assert!(fs::read(&file).expect("the backup") == good);
         let unpacked = tempfile::tempdir().expect("a directory");
         skiff::run(Command::new("tar").args(["-xf", &file]).current_dir(&unpacked)).ok();
-        let sizes =
-            Vec::from_iter((1..=8).rev().map(|n| size(&unpacked.path().join(n.to_string()))));
+        let sizes: Vec<_> =
+            (1..=8).rev().map(|n| size(&unpacked.path().join(n.to_string()))).collect();
         assert!(sizes.is_sorted() && sizes[7] - sizes[0] <= 1, "{sizes:?}");
 
         let written = live_directory(&world.cluster).join("1");
@@ -238,8 +238,7 @@ fn live_directory(cluster: &Cluster) -> PathBuf {
 fn row(cluster: &Cluster, word: &str) -> String {
     wait::until(&format!("{word} is listed"), PODS_MAX, || {
         let listed = cluster.skiff("volume ls -A").result()?;
-        let found = listed.lines().find(|line| line.contains(word)).map(str::to_owned);
-        found.ok_or(listed)
+        listed.lines().find(|line| line.contains(word)).map(str::to_owned).ok_or(listed)
     })
 }
 

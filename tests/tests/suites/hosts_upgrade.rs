@@ -60,7 +60,7 @@ fn passes_on_a_foreign_binary(site: &Site, build: &str) {
     let expected = serde_json::json!({"version": env!("CARGO_PKG_VERSION"), "errors": {}});
     assert_eq!(api.send(&upload).json(), expected);
     let stored = on_all(site, "ls -A /usr/local/lib/skiff/versions | xargs");
-    let has_it = Vec::from_iter(stored.iter().map(|ids| ids.contains(build)));
+    let has_it: Vec<_> = stored.iter().map(|ids| ids.contains(build)).collect();
     assert_eq!(has_it, [false, true, false], "{stored:?}");
     assert_eq!(stored.first(), stored.last(), "the relay keeps no file");
 }
@@ -115,8 +115,10 @@ fn assert_runs(site: &Site, build: &str) {
         });
     }
     let nodes = json(site, "get nodes");
-    let cordoned = items(&nodes).filter(|node| node["spec"]["unschedulable"] == true);
-    let cordoned: Vec<String> = cordoned.map(|node| text(&node["metadata"]["name"])).collect();
+    let cordoned: Vec<String> = items(&nodes)
+        .filter(|node| node["spec"]["unschedulable"] == true)
+        .map(|node| text(&node["metadata"]["name"]))
+        .collect();
     assert!(cordoned.is_empty(), "{cordoned:?}");
 }
 

@@ -175,8 +175,8 @@ fn watch_two(cluster: &Cluster) {
 fn history(cluster: &Cluster, expected: &str) {
     wait::until("the history is as expected", PODS_MAX, || {
         let said = cluster.skiff("rollout history deploy/web").ok();
-        let rows = said.lines().skip(2).filter(|row| !row.is_empty());
-        let rows: Vec<String> = rows.map(squeezed).collect();
+        let rows: Vec<String> =
+            said.lines().skip(2).filter(|row| !row.is_empty()).map(squeezed).collect();
         if rows.join(", ") == expected { Ok(()) } else { Err(said) }
     });
 }

@@ -216,8 +216,7 @@ fn dig(pod: &Pod, service: &str) -> Result<(String, u64), String> {
     let name = format!("{service}.default.svc.cluster.local");
     let mut dig = pod.command("dig");
     let said = run(dig.args(["+tries=1", "+time=2", &name, "A"])).result()?;
-    let mut lines = said.lines();
-    let answer = lines.find(|line| line.starts_with(&name));
+    let answer = said.lines().find(|line| line.starts_with(&name));
     let address = answer.and_then(|line| line.split_whitespace().last());
     let took = said.split("Query time: ").nth(1);
     let took = took.and_then(|rest| rest.split(' ').next()?.parse().ok());

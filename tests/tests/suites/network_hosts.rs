@@ -66,8 +66,10 @@ fn wait_for_route(world: &World, pods: &[Pod], [first, second]: [usize; 2], devi
 /// Waits until no node reports a fault, and each has reached all others in this way.
 fn wait_until_all_pass(world: &World, how: &str) {
     for number in 0..world.nodes() {
-        let others = (0..world.nodes()).filter(|other| *other != number);
-        let others: Vec<String> = others.map(|other| format!("n{other}")).collect();
+        let others: Vec<String> = (0..world.nodes())
+            .filter(|other| *other != number)
+            .map(|other| format!("n{other}"))
+            .collect();
         let expected = format!("Pods reach pods on {} {how}.", others.join(", "));
         wait::until(&expected, SOON, || {
             let node = world.cluster.api().get(&format!("/api/v1/nodes/n{number}"));

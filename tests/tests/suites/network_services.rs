@@ -128,8 +128,7 @@ impl Fixture {
 
     /// All request sources inside the cluster: each pod and each node's host.
     fn everybody(&self) -> impl Iterator<Item = RequestSource<'_>> {
-        let pods = self.pods.iter().map(RequestSource::Pod);
-        pods.chain((0..NODES).map(RequestSource::Host))
+        self.pods.iter().map(RequestSource::Pod).chain((0..NODES).map(RequestSource::Host))
     }
 
     fn until(&self, fact: &str, asker: RequestSource<'_>, url: &str, expected: &CurlOutcome) {
@@ -351,9 +350,10 @@ impl Fixture {
         for (text, port) in places {
             let endpoints = json!({"metadata": {"name": "by-hand"}, "subsets": [
                 {"addresses": [{"ip": outside}], "ports": [{"port": port}]}]});
-            let call = match std::mem::replace(&mut made, true) {
-                false => Call::post(ENDPOINTS, &endpoints),
-                true => Call::put(&format!("{ENDPOINTS}/by-hand"), &endpoints),
+            let call = if std::mem::replace(&mut made, true) {
+                Call::put(&format!("{ENDPOINTS}/by-hand"), &endpoints)
+            } else {
+                Call::post(ENDPOINTS, &endpoints)
             };
             let answer = self.api.send(&call);
             assert!(answer.status < 300, "{}", answer.text());

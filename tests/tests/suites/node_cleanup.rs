@@ -205,8 +205,7 @@ fn seen(marks: &[String]) -> String {
 fn matching(list: &[&str], marks: &[String]) -> String {
     let (program, args) = list.split_first().expect("a program");
     let said = run(Command::new(program).args(args)).out;
-    let lines = said.lines();
-    let lines = lines.filter(|line| marks.iter().any(|mark| line.contains(mark)));
+    let lines = said.lines().filter(|line| marks.iter().any(|mark| line.contains(mark)));
     lines.map(|line| format!("{line}\n")).collect()
 }
 

@@ -95,8 +95,7 @@ impl Scene {
     /// Waits until Docker lists this many commands in the pod's containers.
     fn wait_for_exec_count(&self, expected: usize) {
         let count_in = |id: &String| -> usize {
-            let count = self.cluster.docker.inspect(id, "{{len .ExecIDs}}");
-            count.parse().expect("a number")
+            self.cluster.docker.inspect(id, "{{len .ExecIDs}}").parse().expect("a number")
         };
         let fact = format!("Docker lists {expected} commands");
         wait::until(&fact, PODS_MAX, || {
@@ -211,13 +210,17 @@ async fn kube_rs(pods: &Pods, pod: &str) -> Outcome {
 /// clients die.
 async fn crowd(pods: &Pods, scene: &Scene) -> Outcome {
     let began = Instant::now();
-    let stalled = CLIENTS.iter().cycle().take(STALLED).map(|client| {
-        let mut child = scene.cat(client);
-        let mut input = child.stdin.take().expect("a pipe");
-        std::thread::spawn(move || std::io::copy(&mut std::io::repeat(0), &mut input));
-        child
-    });
-    let stalled: Vec<Child> = stalled.collect();
+    let stalled: Vec<Child> = CLIENTS
+        .iter()
+        .cycle()
+        .take(STALLED)
+        .map(|client| {
+            let mut child = scene.cat(client);
+            let mut input = child.stdin.take().expect("a pipe");
+            std::thread::spawn(move || std::io::copy(&mut std::io::repeat(0), &mut input));
+            child
+        })
+        .collect();
     let params = with_input();
     let opening = (STALLED..SESSIONS).map(|_| pods.exec(&scene.pod, ["cat"], &params));
     let mut pipes = Vec::new();

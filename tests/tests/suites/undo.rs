@@ -134,7 +134,9 @@ fn undo_random_sequences(seeds: std::ops::Range<u64>) {
             let (before, id) = (specs(&cluster, &namespace), last_id(&cluster));
             // A command that fails halfway is undone like any other.
             let said = cluster.skiff(&format!("-n {namespace} {line}"));
-            earlier.extend((last_id(&cluster) != id).then_some((before, said)));
+            if last_id(&cluster) != id {
+                earlier.push((before, said));
+            }
         }
         assert!(!earlier.is_empty());
         for (before, command) in earlier.into_iter().rev() {

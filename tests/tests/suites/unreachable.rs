@@ -136,9 +136,8 @@ fn running(world: &World) -> BTreeMap<String, String> {
 
 fn ready_of(world: &World, node: usize) -> Value {
     let node = world.cluster.api().get(&format!("/api/v1/nodes/n{node}"));
-    let conditions = node["status"]["conditions"].as_array().into_iter().flatten();
-    let mut ready = conditions.filter(|condition| condition["type"] == "Ready");
-    ready.next().cloned().unwrap_or_default()
+    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.find(|condition| condition["type"] == "Ready").cloned().unwrap_or_default()
 }
 
 fn said(pods: &[Value]) -> String {

@@ -28,8 +28,8 @@ const GATE_FILES: [&str; 1] = ["tests/why/cases.yaml"];
 /// Runs the selected cases on one cluster, and fails with the mismatches of all.
 fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
     let (cluster, site) = Site::start();
-    let mut cases =
-        Vec::from_iter(files.iter().flat_map(|file| case::read(&site, file, &is_selected)));
+    let mut cases: Vec<_> =
+        files.iter().flat_map(|file| case::read(&site, file, &is_selected)).collect();
     assert!(!cases.is_empty(), "no case is selected");
     let mut names = BTreeSet::new();
     for case in &cases {
@@ -50,7 +50,7 @@ fn run_cases(files: &[PathBuf], is_selected: impl Fn(&str) -> bool) {
         lines
     };
     let mismatches: String = std::thread::scope(|scope| {
-        let workers = Vec::from_iter((0..CASES_AT_ONCE).map(|_| scope.spawn(work)));
+        let workers: Vec<_> = (0..CASES_AT_ONCE).map(|_| scope.spawn(work)).collect();
         let outcomes = workers.into_iter().map(|worker| worker.join());
         outcomes.map(|lines| lines.unwrap_or_else(|_| "a case panicked\n".to_owned())).collect()
     });

@@ -12,11 +12,12 @@ fn a_whole_stack_runs_on_three_hosts() {
 
 fn all_rows_work(tables: &[&str]) {
     let world = World::new(Hosts::new(3), 3, &[]);
-    let rows = tables
+    let rows: Vec<_> = tables
         .iter()
         .map(|name| format!("workloads/{name}.txt"))
-        .flat_map(|table| run_table(&world.cluster, "kubectl-1.37", &table));
-    let rows = Vec::from_iter(rows.filter(|row| !row.ends_with("| works")));
+        .flat_map(|table| run_table(&world.cluster, "kubectl-1.37", &table))
+        .filter(|row| !row.ends_with("| works"))
+        .collect();
     assert!(rows.is_empty(), "{}", rows.join("\n"));
 }
 

@@ -65,9 +65,10 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     say(&format!("the replacement runs after {} ms", began.elapsed().as_millis()));
     shell::pause(shell::scaled(GRACE));
     let outage = calls(cluster)?;
-    say(&format!("until {GRACE:?} later: {}", summary(&outage[before..])));
+    say(&format!("until {GRACE:?} later: {}", summary(outage.get(before..).unwrap_or_default())));
     await_calls(cluster, outage.len(), CALLS)?;
-    let after = &calls(cluster)?[outage.len()..];
+    let all = calls(cluster)?;
+    let after = all.get(outage.len()..).unwrap_or_default();
     if after.iter().any(|call| call.ends_with("failed")) {
         return Err(TaskError::Broken(format!("calls still fail: {}", summary(after))));
     }

@@ -74,7 +74,7 @@ pub(super) fn lose_during_orders(cluster: &mut Cluster, node: &str) -> Done<u64>
     say(&format!("$ skiff {PLACE_ORDERS} &"));
     let path = cluster.demo_dir().join("orders.log");
     let log = File::create(&path).map_err(TaskError::file(&path))?;
-    let mut client = cluster.skiff(&Vec::from_iter(PLACE_ORDERS.split(' ')));
+    let mut client = cluster.skiff(&PLACE_ORDERS.split(' ').collect::<Vec<_>>());
     client.stdin(Stdio::null()).stdout(log).stderr(Stdio::null());
     let client = client.spawn().map_err(TaskError::start("skiff exec"))?;
     let confirmed = || {

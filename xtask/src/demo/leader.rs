@@ -103,8 +103,7 @@ fn leader(cluster: &Cluster) -> Done<usize> {
 fn find(status: &Table<'_>, column: &str, cell: &str) -> Option<String> {
     let names = status.column("NAME");
     let cells = status.column(column);
-    let mut rows = names.iter().zip(&cells);
-    rows.find(|(_, found)| **found == cell).map(|(name, _)| (*name).to_owned())
+    names.iter().zip(&cells).find(|(_, found)| **found == cell).map(|(name, _)| (*name).to_owned())
 }
 
 /// The kubeconfigs of all servers, starting with the one in use.

@@ -32,7 +32,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     cluster.show_kubectl(&["create", "serviceaccount", "spark"])?;
     let binding =
         "create clusterrolebinding spark-role --clusterrole=edit --serviceaccount=default:spark";
-    cluster.show_kubectl(&Vec::from_iter(binding.split(' ')))?;
+    cluster.show_kubectl(&binding.split(' ').collect::<Vec<_>>())?;
     submit(cluster)?;
     cluster.until("the driver has created two executors", &["get", "pods"], |pods| {
         pods.column("STATUS") == ["Running"; 3]

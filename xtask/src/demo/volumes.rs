@@ -30,8 +30,11 @@ pub(super) fn kill(data_dir: &Path) -> Done {
 pub(super) fn unmount(data_dir: &Path) -> Done {
     for image in images(data_dir) {
         let table = fs::read_to_string("/proc/mounts").unwrap_or_default();
-        let paths = table.lines().filter_map(|line| line.split(' ').nth(1));
-        let paths = paths.filter(|path| path.starts_with("/run/skiff-volumes-")).map(Path::new);
+        let paths = table
+            .lines()
+            .filter_map(|line| line.split(' ').nth(1))
+            .filter(|path| path.starts_with("/run/skiff-volumes-"))
+            .map(Path::new);
         for path in paths.filter(|path| path.ends_with(image.file_name())) {
             read(command("umount", ["--lazy", "--no-canonicalize"]).arg(path))?;
             for dir in path.ancestors().take(2) {

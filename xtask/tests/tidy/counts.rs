@@ -86,7 +86,7 @@ fn production_code() -> String {
         .iter()
         .filter(|file| !file.name.starts_with("tests/") && !file.name.starts_with("xtask/"));
     let lines = product.flat_map(|file| file.production().lines());
-    Vec::from_iter(lines.filter(|line| !line.trim_start().starts_with("//"))).join("\n")
+    lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
 }
 
 /// The string literals that start with a slash.
@@ -154,7 +154,7 @@ impl Schema {
     fn has(&self, pointer: &str) -> bool {
         let fixed =
             pointer.split('/').skip(1).take_while(|step| !step.is_empty() && !step.contains('{'));
-        let steps = Vec::from_iter(fixed);
+        let steps: Vec<_> = fixed.into_iter().collect();
         self.0.keys().any(|name| self.leads(name, &steps))
     }
 

@@ -16,8 +16,7 @@ fn every_link_in_the_manual_has_its_target() {
 
 fn broken_links(page: &Path) -> Vec<String> {
     let text = prose(page);
-    let ends = text.split("](").skip(1);
-    let links = ends.filter_map(|end| end.split(')').next());
+    let links = text.split("](").skip(1).filter_map(|end| end.split(')').next());
     links
         .filter(|link| !link.contains("://") && !has_target(page, link))
         .map(|link| format!("{}: {link}", page.display()))
@@ -34,8 +33,7 @@ fn has_target(page: &Path, link: &str) -> bool {
         return target.exists();
     }
     let text = prose(&target);
-    let mut headings = text.lines().filter(|line| line.starts_with('#'));
-    headings.any(|heading| anchor(heading) == fragment)
+    text.lines().filter(|line| line.starts_with('#')).any(|heading| anchor(heading) == fragment)
 }
 
 /// The fragment that leads to a heading.

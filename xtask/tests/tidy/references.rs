@@ -14,8 +14,7 @@ fn the_reference_of_annotations_has_exactly_the_keys_of_the_source() {
         if file.name.starts_with("tests/") || file.name.starts_with("xtask/") {
             continue;
         }
-        let lines = file.production().lines();
-        let code = lines.filter(|line| !line.trim_start().starts_with("//"));
+        let code = file.production().lines().filter(|line| !line.trim_start().starts_with("//"));
         used.extend(code.flat_map(keys));
     }
     let documented = keys(&read(&root().join("docs/annotations.md")));
@@ -37,7 +36,7 @@ fn the_reference_of_the_protocol_has_exactly_the_routes_and_callers_of_the_sourc
     let mut served = BTreeSet::new();
     for (constant, path) in protocol.lines().filter_map(path_constant) {
         let marker = format!("\",protocol::{constant},");
-        let rows = Vec::from_iter(rules.match_indices(&marker));
+        let rows: Vec<_> = rules.match_indices(&marker).collect();
         assert!(!rows.is_empty(), "nobody may call {path}");
         for (start, _) in rows {
             let (before, row) = rules.split_at(start);

@@ -90,7 +90,7 @@ fn list(catalog: &Catalog, id: Option<&str>, output: Output) -> Result<(), CliEr
 }
 
 fn show(backup: &Backup) -> Result<(), CliError> {
-    let namespaces = Vec::from_iter(backup.namespaces.iter().cloned()).join(", ");
+    let namespaces = backup.namespaces.iter().cloned().collect::<Vec<_>>().join(", ");
     print::line(&format!(
         "Backup {} is {}. Namespaces: {namespaces}",
         backup.id,

@@ -99,8 +99,8 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
 
 /// Sends each image of an archive. Returns one result for each node.
 async fn send_layers(sender: &Sender<'_>, saved: &Saved) -> Result<Deliveries, CliError> {
-    let records = saved.records.iter();
-    let runnable = Vec::from_iter(records.filter(|one| sender.check_platform(one).is_ok()));
+    let runnable: Vec<_> =
+        saved.records.iter().filter(|one| sender.check_platform(one).is_ok()).collect();
     for record in &saved.records {
         if runnable.iter().all(|one| one.name != record.name) {
             sender.check_platform(record)?;

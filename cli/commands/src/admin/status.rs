@@ -87,7 +87,8 @@ fn heading(finding: &Finding, now: Millis) -> String {
 }
 
 fn screen(report: &Status, all: bool, now: Millis) -> String {
-    let mut blocks = Vec::from_iter(report.headline("the part of the cluster that was checked"));
+    let mut blocks: Vec<_> =
+        report.headline("the part of the cluster that was checked").into_iter().collect();
     let mut findings = report.findings.iter().map(|one| &one.finding);
     let problems = findings.clone().filter(|one| one.is_problem()).count();
     let detailed = if all { report.findings.len() } else { problems.min(DETAILED) };

@@ -62,9 +62,11 @@ fn table(secrets: &[Value], now: Millis) -> Table {
     for secret in secrets {
         let data = |name: &str| data(secret, name);
         let usages = [("join-node", "agents"), ("join-server", "servers")];
-        let usages =
-            usages.iter().filter(|(usage, _)| data(&format!("usage-skiff-{usage}")) == "true");
-        let usages: Vec<&str> = usages.map(|(_, whom)| *whom).collect();
+        let usages: Vec<&str> = usages
+            .iter()
+            .filter(|(usage, _)| data(&format!("usage-skiff-{usage}")) == "true")
+            .map(|(_, whom)| *whom)
+            .collect();
         let expires = data("expiration");
         let left = match Millis::parse(&expires) {
             None => "<forever>".to_owned(),

@@ -32,8 +32,8 @@ use crate::output::{print, progress};
 
 /// Runs `skiff upgrade`.
 pub(crate) async fn run(connection: &Connection, args: &UpgradeArgs) -> Result<(), CliError> {
-    let binaries = args.files.iter().map(|file| Binary::open(file));
-    let binaries = binaries.collect::<Result<Vec<_>, _>>()?;
+    let binaries =
+        args.files.iter().map(|file| Binary::open(file)).collect::<Result<Vec<_>, _>>()?;
     let cluster = connect::connect(connection)?;
     let view = rollout::view(&cluster, None).await?;
     plan::check_names(&view, &args.skip).map_err(CliError::Usage)?;
@@ -68,16 +68,16 @@ async fn upgrade(
     };
     let (view, _) = rollout::next(cluster, &goal).await?;
     let is_needed = |binary: &&Binary| goal.builds.values().any(|id| *id == binary.build);
-    let needed = Vec::from_iter(binaries.iter().filter(is_needed));
+    let needed: Vec<_> = binaries.iter().filter(is_needed).collect();
     let Some(main) = needed.first() else {
         return Err(CliError::usage("--skip leaves no process to upgrade"));
     };
-    let builds = needed.iter().map(|binary| (binary.architecture.clone(), binary.build.clone()));
-    let builds = BTreeMap::from_iter(builds);
+    let builds: BTreeMap<_, _> =
+        needed.iter().map(|binary| (binary.architecture.clone(), binary.build.clone())).collect();
     let earlier = plan::earlier(&view, &builds).map_err(CliError::Usage)?;
     let from = goal.outdated(&view);
     if from.is_empty() {
-        let ids = Vec::from_iter(builds.into_values()).join(" and ");
+        let ids = builds.into_values().collect::<Vec<_>>().join(" and ");
         print::line(&format!("The cluster already runs build {ids}."))?;
         return view.pending.as_ref().map_or(Ok(()), explain_pending);
     }
@@ -116,11 +116,14 @@ async fn assigned(
     view: &View,
     skip: &[String],
 ) -> Result<BTreeMap<String, String>, CliError> {
-    let offers = Vec::from_iter(binaries.iter().map(|binary| Offer {
-        file: binary.given.display().to_string(),
-        architecture: &binary.architecture,
-        build: &binary.build,
-    }));
+    let offers: Vec<_> = binaries
+        .iter()
+        .map(|binary| Offer {
+            file: binary.given.display().to_string(),
+            architecture: &binary.architecture,
+            build: &binary.build,
+        })
+        .collect();
     let all = ListOptions::default();
     let mut nodes = BTreeMap::new();
     for node in cluster.list(Kind::Node, None, &all).await? {
@@ -157,11 +160,12 @@ async fn distribute_all(
 ) -> Result<String, CliError> {
     let mut versions = Vec::new();
     for binary in binaries {
-        let mut processes = Vec::from_iter(goal.outdated(view).into_keys());
+        let mut processes: Vec<_> = goal.outdated(view).into_keys().collect();
         processes.retain(|process| goal.builds.get(process) == Some(&binary.build));
-        let version = match processes.is_empty() {
-            true => assign::running_version(view, &binary.build),
-            false => Some(distribute(cluster, binary, &processes).await?),
+        let version = if processes.is_empty() {
+            assign::running_version(view, &binary.build)
+        } else {
+            Some(distribute(cluster, binary, &processes).await?)
         };
         versions.extend(version.map(|version| (binary.given.display().to_string(), version)));
     }
@@ -196,8 +200,8 @@ async fn distribute(
     if distributed.errors.is_empty() {
         return Ok(distributed.version);
     }
-    let errors = distributed.errors.iter();
-    let errors: Vec<_> = errors.map(|(id, error)| format!("{id}: {error}")).collect();
+    let errors: Vec<_> =
+        distributed.errors.iter().map(|(id, error)| format!("{id}: {error}")).collect();
     let message = format!("nothing was upgraded: {}", errors.join("; "));
     Err(CliError::Failed(message))
 }

@@ -55,9 +55,10 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
         VolumeCommand::Purge { names } => purge(cluster, &names).await,
         VolumeCommand::Move { claim, node, from } => {
             let claim = Claim::read(cluster, &claim).await?;
-            match Record::of(&claim.volume).is_some() || from.is_some() {
-                true => claim.move_copy(&node, from.as_deref()).await,
-                false => claim.move_to(&node).await,
+            if Record::of(&claim.volume).is_some() || from.is_some() {
+                claim.move_copy(&node, from.as_deref()).await
+            } else {
+                claim.move_to(&node).await
             }
         }
         VolumeCommand::Convert { claim, node } => {

@@ -79,7 +79,7 @@ mod tests {
             ("skiff token add", None),
             ("skiff -n dev", None),
         ] {
-            let words = Vec::from_iter(line.split(' ').map(OsString::from));
+            let words: Vec<_> = line.split(' ').map(OsString::from).collect();
             let message = refusal(client.clone(), &words);
             let named = message.as_deref().and_then(|text| text.split('`').nth(1));
             assert_eq!(named.and_then(|text| text.strip_prefix("skiff ")), path, "{line}");

@@ -43,9 +43,10 @@ pub struct ShareArgs {
 
 fn host_name(text: &str) -> Result<String, String> {
     let name = text.to_ascii_lowercase();
-    match host_names::is_valid(&name) {
-        true => Ok(name),
-        false => Err("must be a host name, without a scheme, a port or a path".to_owned()),
+    if host_names::is_valid(&name) {
+        Ok(name)
+    } else {
+        Err("must be a host name, without a scheme, a port or a path".to_owned())
     }
 }
 

@@ -64,8 +64,8 @@ pub fn without_env(command: Command) -> Command {
 fn overview(root: &Command) -> String {
     let mut text = String::new();
     for (heading, names) in GROUPS {
-        let names =
-            Vec::from_iter(names.split(' ').filter(|name| root.find_subcommand(name).is_some()));
+        let names: Vec<_> =
+            names.split(' ').filter(|name| root.find_subcommand(name).is_some()).collect();
         if !names.is_empty() {
             text += &format!("\n{heading}:\n");
         }

@@ -146,19 +146,20 @@ fn warnings_shown_once() -> OnWarning {
 /// The error message when there is no kubeconfig. On a server's machine, it suggests that server's admin kubeconfig.
 fn unconfigured(server_dir: &Path, needs_root: bool) -> String {
     let admin = server_dir.join(ADMIN);
-    let remedy = match admin.is_file() {
-        _ if needs_root => format!(
+    let remedy = if needs_root {
+        format!(
             "only root can read {INSTALLED_KUBECONFIG}: use sudo, or create a kubeconfig with `sudo skiff user add`"
-        ),
-        true => format!(
-            "for the server on this machine, export KUBECONFIG={}",
-            admin.display()
-        ),
-        false if !cfg!(target_os = "linux") => "create a kubeconfig with `sudo skiff user add` on a server, and specify it \
-                  with --kubeconfig".to_owned(),
-        false => "install one with `sudo skiff install server`, start a local one with `skiff dev`, or specify a \
+        )
+    } else if admin.is_file() {
+        format!("for the server on this machine, export KUBECONFIG={}", admin.display())
+    } else if !cfg!(target_os = "linux") {
+        "create a kubeconfig with `sudo skiff user add` on a server, and specify it \
+                  with --kubeconfig"
+            .to_owned()
+    } else {
+        "install one with `sudo skiff install server`, start a local one with `skiff dev`, or specify a \
                   kubeconfig with --kubeconfig"
-            .to_owned(),
+            .to_owned()
     };
     format!("no cluster is configured; {remedy}")
 }

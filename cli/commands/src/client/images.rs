@@ -159,7 +159,7 @@ impl Sender<'_> {
         total: Option<u64>,
     ) -> Result<Deliveries, CliError> {
         let good = earlier.nodes.extract_if(.., |one| matches!(one.outcome, Outcome::Images(_)));
-        let nodes = &Vec::from_iter(good.map(|one| one.node));
+        let nodes = &good.map(|one| one.node).collect::<Vec<_>>();
         if earlier.nodes.is_empty() {
             return self.upload(request, body, total).await;
         }

@@ -43,8 +43,7 @@ pub async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>,
     if documents.iter().any(|one| one.known_kind().is_none()) {
         discover::fetch_kinds(cluster).await?;
     }
-    let manifests = documents.into_iter().map(|one| resolve(cluster, one));
-    manifests.collect()
+    documents.into_iter().map(|one| resolve(cluster, one)).collect()
 }
 
 /// Converts an `autoscaling/v1` HorizontalPodAutoscaler to `autoscaling/v2`, because this client uses only one version
@@ -157,7 +156,7 @@ fn intended_kind(api_version: &str, name: &str) -> String {
     let fields =
         [("apiVersion", api_version, info.api_version()), ("kind", name, info.name.to_owned())];
     let wrong = fields.iter().filter(|(_, given, known)| given != known);
-    let lines = Vec::from_iter(wrong.map(|(key, _, known)| format!("{key}: {known}")));
+    let lines: Vec<_> = wrong.map(|(key, _, known)| format!("{key}: {known}")).collect();
     format!("write {}", lines.join(" and "))
 }
 

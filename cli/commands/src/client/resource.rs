@@ -57,8 +57,7 @@ impl<'a> Filter<'a> {
 /// Parses `TYPE[,TYPE…] [NAME…]` or `TYPE/NAME…`.
 pub(crate) fn parse(words: &[String]) -> Result<Vec<Selection>, CliError> {
     if words.iter().any(|word| word.contains('/')) {
-        let targets = words.iter().map(|word| parse_slashed(word));
-        return targets.collect::<Result<_, _>>().map(join);
+        return words.iter().map(|word| parse_slashed(word)).collect::<Result<_, _>>().map(join);
     }
     let Some((types, names)) = words.split_first() else {
         return Err(CliError::usage("specify a resource: TYPE, TYPE NAME or TYPE/NAME"));

@@ -228,7 +228,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         let written = draft.mounts.iter().filter_map(Mount::written_path);
         shared.written.extend(written.map(|path| context.absolute(path)));
     }
-    let names = BTreeSet::from_iter(drafts.iter().map(|draft| draft.name.clone()));
+    let names: BTreeSet<_> = drafts.iter().map(|draft| draft.name.clone()).collect();
     let mut steps = Vec::new();
     for draft in drafts {
         let spot = draft.fields.spot.clone();
@@ -349,8 +349,9 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
 fn add_implied_dependencies(service: &Fields<'_>, after: &mut Vec<Dependency>) {
     for field in ["links", "volumes_from", "network_mode", "ipc", "pid"] {
         let value = service.peek(field).unwrap_or(&Value::Null);
-        let listed = crate::json::texts(value, "").filter(|text| !text.starts_with("container:"));
-        let listed = listed.filter_map(|text| text.split(':').next());
+        let listed = crate::json::texts(value, "")
+            .filter(|text| !text.starts_with("container:"))
+            .filter_map(|text| text.split(':').next());
         let shared = value.as_str().and_then(|mode| mode.strip_prefix("service:"));
         for name in listed.chain(shared).map(text::name) {
             if after.iter().all(|other| other.name != name) {

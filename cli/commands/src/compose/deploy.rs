@@ -138,8 +138,7 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
     hosts.retain(|host| !host.is_empty());
     let template = Template::of(object(Kind::Deployment));
     let port = args.port.or_else(|| template.annotations().get(GIVEN_PORT)?.parse().ok());
-    let replicas = args.replicas.map(i64::from);
-    let replicas = replicas.or(basis.replicas(name).map(i64::from));
+    let replicas = args.replicas.map(i64::from).or(basis.replicas(name).map(i64::from));
     let mut files = Vec::new();
     for file in &args.env_files {
         let path = std::path::absolute(file).map_err(CliError::file("find", file))?;

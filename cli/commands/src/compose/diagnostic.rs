@@ -80,8 +80,8 @@ pub(super) fn line_of(text: &str, spot: &KeyPath) -> (usize, usize) {
     let is_blank = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
     let (mut from, mut outer, mut found, mut depth) = (0, None, 1, 0);
     for key in &spot.0 {
-        let block = lines.iter().enumerate().skip(from);
-        let mut block = block.filter(|(_, line)| !is_blank(line)).peekable();
+        let mut block =
+            lines.iter().enumerate().skip(from).filter(|(_, line)| !is_blank(line)).peekable();
         let level = block.peek().map_or(0, |(_, line)| indent(line));
         if outer.is_some_and(|outer| level <= outer) {
             break;

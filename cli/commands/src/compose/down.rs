@@ -32,9 +32,10 @@ pub(super) async fn run(
     let namespace = &cluster.namespace;
     let project = marks::project(&cluster, id);
     let mut existing = project.objects().await?;
-    let purged = match args.purge {
-        true => Some(confirm_purge(&cluster, &project, &existing, args).await?),
-        false => None,
+    let purged = if args.purge {
+        Some(confirm_purge(&cluster, &project, &existing, args).await?)
+    } else {
+        None
     };
     let data = HostData::of(existing.iter().map(|(_, object)| object), namespace);
     data.record(&cluster, id).await?;
@@ -90,10 +91,11 @@ impl Staying {
         let project = super::project::Project::read(&args.project).ok();
         let known =
             Destination { namespace: namespace.to_owned(), is_up: true, ..Destination::default() };
-        let all = project
+        let defined: Vec<_> = project
             .iter()
-            .flat_map(|project| project.with_all_profiles().try_convert(&known).0.steps);
-        let defined: Vec<_> = all.filter_map(|step| step.unit.objects.into_iter().next()).collect();
+            .flat_map(|project| project.with_all_profiles().try_convert(&known).0.steps)
+            .filter_map(|step| step.unit.objects.into_iter().next())
+            .collect();
         let deployed =
             existing.iter().filter(|(key, _)| is_workload(key)).map(|(_, workload)| workload);
         let workloads: Vec<&Value> = defined.iter().chain(deployed.clone()).collect();
@@ -156,15 +158,16 @@ async fn confirm_purge(
     for (key, _) in existing.iter().filter(|(_, one)| !json::annotation(one, EXTERNAL).is_empty()) {
         claims.remove(&*key.name);
     }
-    let names = Vec::from_iter(claims.iter().map(String::as_str)).join(", ");
+    let names = claims.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let question = format!(
         "Delete project {} in namespace {} for good, with its releases and all data of its claims ({})?",
         project.name,
         project.namespace,
         non_empty_or(&names, "none")
     );
-    match args.yes || print::confirm(&question, "nothing was deleted")? {
-        true => Ok(claims),
-        false => Err(CliError::usage("nothing was deleted")),
+    if args.yes || print::confirm(&question, "nothing was deleted")? {
+        Ok(claims)
+    } else {
+        Err(CliError::usage("nothing was deleted"))
     }
 }

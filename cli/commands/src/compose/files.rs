@@ -95,16 +95,11 @@ pub(super) fn stream(path: &Path) -> io::Result<PathEntry> {
     if let Some(found) = known.get(path) {
         return Ok(found.clone());
     }
-    let source: Box<dyn io::Read> = match path == Path::new(STDIN) {
-        true => Box::new(io::stdin()),
-        false => Box::new(File::open(path)?),
-    };
+    let source: Box<dyn io::Read> =
+        if path == Path::new(STDIN) { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut file = LocalFile::default();
     let size = source.take(FILE_MAX + 1).read_to_end(&mut file.content)?;
-    let found = match size as u64 > FILE_MAX {
-        true => PathEntry::Other,
-        false => PathEntry::File(file),
-    };
+    let found = if size as u64 > FILE_MAX { PathEntry::Other } else { PathEntry::File(file) };
     known.insert(path.to_owned(), found.clone());
     Ok(found)
 }

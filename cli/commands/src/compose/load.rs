@@ -204,12 +204,11 @@ impl<'a> Loader<'a> {
             let mut fields =
                 Item::root(json!({"include": entry}), self.remarks).fields().take_fields("include");
             let [files, env_files] = ["path", "env_file"].map(|field| {
-                Vec::from_iter(
-                    fields
-                        .take_texts(field)
-                        .iter()
-                        .map(|path| SourceFile::at(scope.dir.join(path))),
-                )
+                fields
+                    .take_texts(field)
+                    .iter()
+                    .map(|path| SourceFile::at(scope.dir.join(path)))
+                    .collect::<Vec<_>>()
             });
             let dir = fields.take_text("project_directory").map(|dir| scope.dir.join(dir));
             let Some(first) = files.first() else {
@@ -308,9 +307,10 @@ pub(super) fn read_variables(
     if text.trim_end().contains('\r') && !text.contains('\n') {
         return Err(file.error("the lines end with CR only; save the file with LF or CRLF"));
     }
-    let unset = match is_raw {
-        true => env_file::parse_raw(&text, outer, read).map(|()| Vec::new()),
-        false => env_file::parse(&text, outer, read),
+    let unset = if is_raw {
+        env_file::parse_raw(&text, outer, read).map(|()| Vec::new())
+    } else {
+        env_file::parse(&text, outer, read)
     };
     let warning =
         |name| format!("{}: the variable {name} is not set; using an empty string", file.name);

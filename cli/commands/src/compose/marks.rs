@@ -72,7 +72,7 @@ pub(super) fn annotate_hashes(conversion: &mut Conversion) {
     let mut workloads = std::collections::BTreeMap::new();
     for step in &mut conversion.steps {
         let restarting = step.after.iter().filter(|one| one.restarts);
-        let dependencies = Vec::from_iter(restarting.filter_map(|one| workloads.get(&one.name)));
+        let dependencies: Vec<_> = restarting.filter_map(|one| workloads.get(&one.name)).collect();
         if let Some(workload) = step.unit.objects.first_mut() {
             annotate_hash(Workload::of_mut(workload), &conversion.shared, &dependencies);
             workloads.insert(step.unit.name.clone(), pod(workload).clone());
@@ -99,7 +99,8 @@ fn annotate_hash(workload: &mut Workload, shared: &[Value], dependencies: &[&Val
         is_marked = true;
     }
     let meta = workload.pointer_mut(&format!("{pod}/metadata"));
-    if let Some(meta) = meta.filter(|_| is_marked)
+    if let Some(meta) = meta
+        && is_marked
         && let Some(annotations) = json::map_at(meta, "annotations")
     {
         let mark = format!("{:016x}", hasher.finish());

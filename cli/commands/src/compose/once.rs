@@ -45,8 +45,8 @@ pub(super) async fn run(
     let known =
         Destination { is_up: true, selected: deployed.names.clone(), ..Destination::default() };
     let project = Project::read(&args.of.project).ok().filter(|project| project.defines(name));
-    let steps = project.iter().flat_map(|project| project.try_convert(&known).0.steps);
-    let steps: Vec<OrderedService> = steps.collect();
+    let steps: Vec<OrderedService> =
+        project.iter().flat_map(|project| project.try_convert(&known).0.steps).collect();
     let stored = deployed.selected().next();
     let disconnection = cluster.key(Kind::NetworkPolicy, &format!("{name}-no-network"));
     let mut objects = steps.iter().flat_map(|step| &step.unit.objects);
@@ -131,7 +131,7 @@ impl Task<'_> {
     fn owned_pod(&self, (key, workload): &Stored) -> Pod {
         // A stored pod also has its node, and what admission has added.
         let applied = serde_json::from_str(json::annotation(workload, LAST_APPLIED));
-        let applied: Option<Value> = applied.ok().filter(|_| key.kind == Kind::Pod);
+        let applied: Option<Value> = if key.kind == Kind::Pod { applied.ok() } else { None };
         let mut pod = self.pod(&key.name, applied.as_ref().unwrap_or(workload));
         let info = key.kind.info();
         let owner = json!({"apiVersion": info.api_version().to_string(), "kind": info.name, "name": key.name, "uid": workload.metadata().uid()});

@@ -67,7 +67,7 @@ impl HostData {
         directories.extend(old.iter().flat_map(|one| recorded(ConfigMap::of(one))));
         let new = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": name, "labels": {RECORD: text::label(&project.name)}},
-            "data": {"node": node, "directories": Vec::from_iter(directories).join(",")}});
+            "data": {"node": node, "directories": directories.into_iter().collect::<Vec<_>>().join(",")}});
         let _: Value = match old {
             Some(_) => client.patch(&key, None, &Patch::Merge(new), &options).await?,
             None => client.create(key.kind, Some(&cluster.namespace), &new, &options).await?,
@@ -127,7 +127,7 @@ async fn nodes(cluster: &Cluster) -> Result<Vec<Node>, CliError> {
                 && !node.spec().unschedulable()
                 && taints.all(|taint| taint.effect() == "PreferNoSchedule"),
             directories,
-            sysctls: Vec::from_iter(listed(json::annotation(node, SYSCTLS), "")),
+            sysctls: listed(json::annotation(node, SYSCTLS), "").into_iter().collect(),
         })
     };
     Ok(all.iter().filter_map(read).collect())
@@ -203,9 +203,11 @@ async fn host_data(
     // A directory with the former name is not this project's if another project has taken it, or if this one already
     // uses a directory with its present name.
     let is_foreign = |name: &String| {
-        let key = name
-            .strip_prefix(&format!("{}_", id.format_8_name))
-            .filter(|_| id.format_8_name != id.name);
+        let key = if id.format_8_name != id.name {
+            name.strip_prefix(&format!("{}_", id.format_8_name))
+        } else {
+            None
+        };
         key.is_some_and(|key| {
             of_others.contains(name) || known.directories.contains(&format!("{}_{key}", id.name))
         })
@@ -259,9 +261,9 @@ impl Needs {
                 needs.has_replicated = true;
                 continue;
             }
-            needs
-                .placed_claims
-                .extend((!node.is_empty()).then(|| (name.to_owned(), node.to_owned())));
+            if !node.is_empty() {
+                needs.placed_claims.push((name.to_owned(), node.to_owned()));
+            }
         }
         Ok(needs)
     }
@@ -280,9 +282,9 @@ fn choose<'a>(
     let has_data = |node: &&Node| {
         node.directories.as_ref().is_some_and(|all| !all.is_disjoint(&needs.directories))
     };
-    let mut holders = Vec::from_iter(nodes.iter().filter(has_data));
+    let mut holders: Vec<_> = nodes.iter().filter(has_data).collect();
     holders.sort_by_key(|node| (Some(node.name.as_str()) != asked, !node.takes_pods));
-    let known = known.filter(|_| needs.has_host_paths);
+    let known = if needs.has_host_paths { known } else { None };
     let previous = known.or(holders.first().map(|node| node.name.as_str()));
     if let Some(name) = asked
         .or(known)
@@ -333,7 +335,6 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "one table")]
     fn a_project_stays_with_its_data() {
         // Columns: case name, `--node`, the node of the last `up`, the node of a claim, the nodes with a directory, a
         // part of the result. The node c is down.
@@ -363,7 +364,10 @@ mod tests {
                 has_host_paths: true,
                 has_claims: true,
                 directories: listed("data", ""),
-                placed_claims: Vec::from_iter(claim.map(|node: &str| ("db".into(), node.into()))),
+                placed_claims: claim
+                    .map(|node: &str| ("db".into(), node.into()))
+                    .into_iter()
+                    .collect(),
                 has_replicated: false,
             };
             let found = format!("{:?}", choose(&needs, asked, known, &nodes));

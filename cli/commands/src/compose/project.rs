@@ -311,9 +311,10 @@ fn locate(
     remarks: &Diagnostics,
 ) -> Result<(Vec<SourceFile>, PathBuf), CliError> {
     let sources = |given: &[PathBuf], listed: &str, separator: &str| {
-        let given = Vec::from_iter(given.iter().map(|path| path.to_string_lossy())).join(separator);
+        let given =
+            given.iter().map(|path| path.to_string_lossy()).collect::<Vec<_>>().join(separator);
         let paths: Vec<PathBuf> = list(non_empty_or(&given, listed), separator);
-        Vec::from_iter(paths.iter().map(|path| named(here, path)))
+        paths.iter().map(|path| named(here, path)).collect::<Vec<_>>()
     };
     let dir_of = |files: &[SourceFile]| match &args.project_directory {
         Some(dir) => here.join(dir),

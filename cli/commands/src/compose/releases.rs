@@ -33,7 +33,7 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     if let Some(format) = args.output {
         let with_points = record.items.iter().filter(|one| has_point(one));
         let with_points =
-            points.is_some().then(|| Vec::from_iter(with_points.map(|one| one.number)));
+            points.is_some().then(|| with_points.map(|one| one.number).collect::<Vec<_>>());
         let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
         return print::document(format, &document);
     }
@@ -50,8 +50,13 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     let none =
         format!("Project {} has no release in namespace {}", project.name, project.namespace);
     print::table(&table, &none)?;
-    let numbers = record.items.iter().filter(|one| has_point(one));
-    let numbers = Vec::from_iter(numbers.map(|one| one.number.to_string())).join(", ");
+    let numbers = record
+        .items
+        .iter()
+        .filter(|one| has_point(one))
+        .map(|one| one.number.to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     if !numbers.is_empty() {
         print::note(&format!("Restore points hold the data from before release {numbers}."));
     }

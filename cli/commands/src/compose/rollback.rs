@@ -40,9 +40,10 @@ pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<
 async fn with_data(project: &Project, args: &RollbackArgs) -> Result<(), CliError> {
     let planned = Box::pin(project.plan_data_rollback(args.number, args.data_before)).await?;
     let plan = &planned.code.plan;
-    match args.yes && !args.dry_run {
-        true => plan.notes.iter().for_each(|note| print::note(note)),
-        false => drop(plan::show(plan, None)?),
+    if args.yes && !args.dry_run {
+        plan.notes.iter().for_each(|note| print::note(note))
+    } else {
+        plan::show(plan, None)?;
     }
     if args.dry_run {
         return Ok(());

@@ -45,17 +45,17 @@ fn converted_for(
         let inside = files.iter().filter(is_inside);
         let names: Vec<String> =
             inside.filter_map(|(file, _)| Some(file.rsplit_once('/')?.1.to_owned())).collect();
-        Ok(match names.is_empty() {
-            true => PathEntry::Missing,
-            false => PathEntry::Directory(names),
-        })
+        Ok(if names.is_empty() { PathEntry::Missing } else { PathEntry::Directory(names) })
     };
     let remarks = Diagnostics::default();
     let set = [("TAG", "1.2"), ("TOKEN", "t0k3n")];
     let variables: Variables = set.map(|(n, v)| (n.to_owned(), v.to_owned())).into();
     let profiles: Vec<String> = profiles.iter().map(|&profile| profile.to_owned()).collect();
-    let sources = files.iter().filter(|(name, _)| name.starts_with("compose"));
-    let sources = Vec::from_iter(sources.map(|(name, _)| SourceFile::at(name.into())));
+    let sources: Vec<_> = files
+        .iter()
+        .filter(|(name, _)| name.starts_with("compose"))
+        .map(|(name, _)| SourceFile::at(name.into()))
+        .collect();
     let value = match Loader::new(&look, &remarks).load(&sources, &variables) {
         Ok(value) => value,
         Err(error) => return (Conversion::default(), vec![error.line()]),
@@ -88,8 +88,7 @@ fn web(fields: &str) -> (Vec<Value>, Vec<String>) {
         "services:\n  web: {{{image}{fields}}}\n  db: {{image: 'db:1'}}\nvolumes: {{data: }}\n"
     );
     let (conversion, remarks) = converted(&[("compose.yaml", &text)], &[]);
-    let steps = conversion.steps.into_iter();
-    let web = steps.filter(|step| step.unit.name == "web");
+    let web = conversion.steps.into_iter().filter(|step| step.unit.name == "web");
     (web.flat_map(|step| step.unit.objects).collect(), remarks)
 }
 

@@ -154,8 +154,7 @@ impl Request<'_> {
         let basis = attempt.basis().clone();
         let released = Box::pin(self.release(&cluster, &basis, &mut attempt, prepared)).await;
         let number = attempt.release.number;
-        let message = released.as_ref().err().map(CliError::line);
-        let message = message.unwrap_or_default();
+        let message = released.as_ref().err().map(CliError::line).unwrap_or_default();
         attempt.end(message.trim_start_matches("error: ")).await;
         let (prepared, running) = released?;
         print::note(&format!("Release {number} of {} is current.", self.id.name));
@@ -330,7 +329,9 @@ impl Request<'_> {
         let project = &prepared.project;
         attempt.release.migrate.clone_from(&project.migrate);
         let target = &prepared.target;
-        if let Some(kept) = basis.inherited().filter(|_| prepared.images.are_all_kept()) {
+        if let Some(kept) = basis.inherited()
+            && prepared.images.are_all_kept()
+        {
             attempt.release.source = kept.source.clone();
         }
         let located = |error| target::locate(error, project, target);

@@ -10,8 +10,7 @@ use super::print::quote;
 
 /// The directory that contains `path`.
 fn directory_of(path: &Path) -> &Path {
-    let parent = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Creates a file with mode 0600 in the directory of `path`. It is deleted unless `persist` renames it.

@@ -144,9 +144,10 @@ pub fn usage(error: &clap::Error) -> ExitCode {
         };
     }
     let message = error.render().to_string();
-    match error.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-        true => note(message.trim_end()),
-        false => note(&usage_line(&message)),
+    if error.kind() == clap::error::ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        note(message.trim_end())
+    } else {
+        note(&usage_line(&message))
     }
     // Exit with 1 instead of clap's 2, because 2 means a failed rollout.
     ExitCode::FAILURE
@@ -162,8 +163,11 @@ fn with_build(version: &str, build: &str) -> String {
 
 /// Condenses clap's error message to one line, dropping everything from `Usage:` on.
 fn usage_line(text: &str) -> String {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let lines = lines.take_while(|line| !line.starts_with("Usage:"));
+    let lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+        .take_while(|line| !line.starts_with("Usage:"));
     let line = lines.collect::<Vec<_>>().join(" ");
     let line = line.replace("For more information, try '--help'.", "");
     format!("{}; see --help", line.trim_end())

@@ -239,7 +239,10 @@ fn data_warnings(volumes: &[Value], node: &str) -> Vec<String> {
     let mut local = Vec::new();
     for one in volumes {
         let is_bound = PersistentVolume::of(one).status().phase() == "Bound";
-        let Some(claim) = volume::claim_ref(one).filter(|_| is_bound) else {
+        if !is_bound {
+            continue;
+        }
+        let Some(claim) = volume::claim_ref(one) else {
             continue;
         };
         let claim = name_of(&claim);

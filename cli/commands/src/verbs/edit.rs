@@ -91,8 +91,7 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
 
 /// The edited text, with the reason for its rejection added as a comment at the top.
 fn with_reason(edited: &str, reason: &str) -> String {
-    let kept = edited.lines().skip_while(|line| line.starts_with('#'));
-    let kept: Vec<&str> = kept.collect();
+    let kept: Vec<&str> = edited.lines().skip_while(|line| line.starts_with('#')).collect();
     format!("{HEADER}#\n# {reason}\n#\n{}\n", kept.join("\n"))
 }
 

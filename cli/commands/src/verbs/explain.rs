@@ -88,6 +88,5 @@ fn fields(
 
 /// Prints a schema's description.
 fn describe(schema: &Value) -> Result<(), CliError> {
-    let mut lines = text(schema, "/description").lines();
-    lines.try_for_each(|line| print::line(&format!("    {line}")))
+    text(schema, "/description").lines().try_for_each(|line| print::line(&format!("    {line}")))
 }

@@ -224,7 +224,7 @@ impl View<'_> {
                 print::line(&resource::display_object(*kind, object))
             });
         }
-        let mut objects = Vec::from_iter(found.into_iter().map(|(_, object)| self.plain(object)));
+        let mut objects: Vec<_> = found.into_iter().map(|(_, object)| self.plain(object)).collect();
         let value = if single {
             let Some(object) = objects.pop() else {
                 return Ok(());

@@ -107,9 +107,11 @@ async fn commands(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError>
         let undoes = one.undoes.map(|id| format!(" {id}")).unwrap_or_default();
         let program =
             format!("{}{undoes}{}", one.program, if one.undone { " (undone)" } else { "" });
-        let mut objects = Vec::from_iter(one.objects.iter().take(2).map(ToString::to_string));
+        let mut objects: Vec<_> = one.objects.iter().take(2).map(ToString::to_string).collect();
         let more = one.objects.len() + one.more_objects - objects.len();
-        objects.extend((more > 0).then(|| format!("{more} more")));
+        if more > 0 {
+            objects.push(format!("{more} more"));
+        }
         table.row(vec![one.id.to_string(), one.time, one.user, program, objects.join(", ")]);
     }
     print::table(&table, "The journal has no command that you may see")

@@ -94,13 +94,14 @@ async fn without_pods(
     error: CliError,
 ) -> Result<(), CliError> {
     let listed = deleted::list(cluster, target, group).await;
-    let pods = match args.deleted {
-        true => listed?,
+    let pods = if args.deleted {
+        listed?
+    } else if args.follow && group.is_some_and(|group| group.kind() != Some(Kind::Job)) {
         // A script that waits for a workload's pod must not be given the log of an old one.
-        false if args.follow && group.is_some_and(|group| group.kind() != Some(Kind::Job)) => {
-            Vec::new()
-        }
-        false => deleted::substitutes(listed.unwrap_or_default(), args, group),
+
+        Vec::new()
+    } else {
+        deleted::substitutes(listed.unwrap_or_default(), args, group)
     };
     if pods.is_empty() {
         return Err(error);
@@ -173,18 +174,16 @@ fn report_error(
 async fn pick(cluster: &Cluster, group: &Group, pods: &[Value]) -> Option<Value> {
     let is_cron_job = group.kind() == Some(Kind::CronJob);
     let created = |pod: &&Value| pod.metadata().creation_timestamp_text().to_owned();
-    let pod = match is_cron_job {
-        true => pods.iter().max_by_key(created)?,
-        false => best(&cluster.client, pods).await.or(pods.first())?,
+    let pod = if is_cron_job {
+        pods.iter().max_by_key(created)?
+    } else {
+        best(&cluster.client, pods).await.or(pods.first())?
     };
     if pods.len() > 1 {
-        let all = match is_cron_job {
-            true => "add --all-pods".to_owned(),
-            false => format!(
-                "skiff logs -n {} -l {} --prefix",
-                cluster.namespace,
-                quote(&group.selector)
-            ),
+        let all = if is_cron_job {
+            "add --all-pods".to_owned()
+        } else {
+            format!("skiff logs -n {} -l {} --prefix", cluster.namespace, quote(&group.selector))
         };
         let (count, name) = (pods.len(), json::name(pod));
         print::note(&format!("Found {count} pods, using pod/{name}\nFor all of them: {all}"));
@@ -199,8 +198,10 @@ pub(crate) fn containers(
     all: bool,
 ) -> Result<Vec<String>, CliError> {
     let of = |field: &str| {
-        let items = json::items(pod, &format!("/spec/{field}")).iter();
-        items.map(|container| Container::of(container).name().to_owned()).collect::<Vec<_>>()
+        json::items(pod, &format!("/spec/{field}"))
+            .iter()
+            .map(|container| Container::of(container).name().to_owned())
+            .collect::<Vec<_>>()
     };
     let every = ["initContainers", "containers", "ephemeralContainers"].map(of).concat();
     let pod_name = json::name(pod);
@@ -217,9 +218,9 @@ pub(crate) fn containers(
         return Ok(every);
     }
     let default = json::annotation(pod, DEFAULT_CONTAINER);
-    let chosen = default_container(pod).map(str::to_owned);
-    let chosen =
-        chosen.ok_or_else(|| CliError::Usage(format!("pod {pod_name} has no container")))?;
+    let chosen = default_container(pod)
+        .map(str::to_owned)
+        .ok_or_else(|| CliError::Usage(format!("pod {pod_name} has no container")))?;
     if every.len() > 1 && default.is_empty() {
         print::note(&format!("Defaulted container {chosen:?} out of: {}", every.join(", ")));
     }

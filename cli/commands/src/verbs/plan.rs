@@ -114,9 +114,13 @@ pub(crate) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), Cli
     if let Some(format) = format {
         return print::document(format, &json!(plan));
     }
-    let mut lines = Vec::from_iter(plan.undoes.iter().map(|one| {
-        format!("Undo command {}: {}, by {} at {}\n", one.id, one.program, one.user, one.time)
-    }));
+    let mut lines: Vec<_> = plan
+        .undoes
+        .iter()
+        .map(|one| {
+            format!("Undo command {}: {}, by {} at {}\n", one.id, one.program, one.user, one.time)
+        })
+        .collect();
     for change in &plan.changes {
         lines.push(format!("{} {}", change.action.word(), change.object));
         lines.extend(change.fields.iter().map(|field| format!("  {field}")));

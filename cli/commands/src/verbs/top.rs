@@ -73,17 +73,19 @@ async fn fetch(
 }
 
 fn pods(measured: &[Value], args: &TopArgs) -> Rows {
-    let mut headings = Vec::from_iter(args.all_namespaces.then_some("NAMESPACE"));
-    headings.extend(args.containers.then_some("POD"));
+    let mut headings: Vec<_> = args.all_namespaces.then_some("NAMESPACE").into_iter().collect();
+    if args.containers {
+        headings.push("POD");
+    }
     headings.extend(["NAME", "CPU(cores)", "MEMORY(bytes)"]);
     let mut rows = Vec::new();
     for pod in measured {
         let per_row = if args.containers { 1 } else { usize::MAX };
         for containers in json::items(pod, "/containers").chunks(per_row) {
-            let mut cells =
-                Vec::from_iter(args.all_namespaces.then(|| json::namespace(pod).to_owned()));
+            let mut cells: Vec<_> =
+                args.all_namespaces.then(|| json::namespace(pod).to_owned()).into_iter().collect();
             cells.push(json::name(pod).to_owned());
-            let named = containers.first().filter(|_| args.containers);
+            let named = if args.containers { containers.first() } else { None };
             cells.extend(named.map(|container| json::text(container, "/name").to_owned()));
             let used = sum(containers, "/usage");
             cells.extend(shown(used));

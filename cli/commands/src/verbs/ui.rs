@@ -27,7 +27,7 @@ pub(crate) async fn run(
     let server = cluster.client.servers().first().map(|server| server.host().to_owned());
     let settings = Settings {
         client: cluster.client.clone(),
-        cluster: Vec::from_iter(context.iter().cloned().chain(server)).join(" at "),
+        cluster: context.iter().cloned().chain(server).collect::<Vec<_>>().join(" at "),
         home,
     };
     let bound = Ui::bind(settings, args.port).await;

@@ -87,12 +87,15 @@ async fn fix(cluster: &Cluster, repair: &Repair, args: &WhyArgs) -> Result<(), C
 
 fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
     let labels = std::iter::once(label).chain(std::iter::repeat(""));
-    Vec::from_iter(labels.zip(lines).map(|(label, line)| format!("  {label:<12} {line}\n")))
+    labels
+        .zip(lines)
+        .map(|(label, line)| format!("  {label:<12} {line}\n"))
+        .collect::<Vec<_>>()
         .concat()
 }
 
 pub(crate) fn screen(found: &Explanation) -> String {
-    let mut blocks = Vec::from_iter(found.problems.iter().take(DETAILED).map(detailed));
+    let mut blocks: Vec<_> = found.problems.iter().take(DETAILED).map(detailed).collect();
     blocks.extend(found.headline().map(|line| line + "\n"));
     blocks.push(labelled(
         "Also:",
@@ -116,8 +119,8 @@ fn lead(problem: &Problem) -> String {
 }
 
 fn detailed(problem: &Problem) -> String {
-    let chain =
-        Vec::from_iter(problem.chain.iter().map(|one| format!("{} {}", one.kind, one.name)));
+    let chain: Vec<_> =
+        problem.chain.iter().map(|one| format!("{} {}", one.kind, one.name)).collect();
     let change = problem.last_change.iter().flat_map(|one| {
         let heading = format!(
             "{} {}d {} {} ago with {} (revision {})",

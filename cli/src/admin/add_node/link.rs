@@ -125,7 +125,7 @@ mod tests {
         for (name, output, has_source, expected) in cases {
             let flags = decide(parse(output).unwrap(), ([10, 0, 0, 1], 6443).into(), has_source);
             assert_eq!(
-                Vec::from_iter(flags.unwrap_or_default().0.into_keys()).join(" "),
+                flags.unwrap_or_default().0.into_keys().collect::<Vec<_>>().join(" "),
                 expected,
                 "{name}"
             );

@@ -105,10 +105,12 @@ fn node_address(request: &Request, args: &AgentArgs) -> Option<IpAddr> {
 /// Tells the user how other nodes reach this one.
 pub(super) fn describe(request: &Request, agent: &Service) -> Option<String> {
     let address = node_address(request, &agent.args().ok()?)?;
-    let link = match is_public(address) {
-        _ if request.lacks(address) => "an address behind NAT",
-        true => "a public address",
-        false => "a private address",
+    let link = if request.lacks(address) {
+        "an address behind NAT"
+    } else if is_public(address) {
+        "a public address"
+    } else {
+        "a private address"
     };
     let traffic = match agent.settings.get("network") {
         Some("wireguard") => "encrypted with WireGuard",

@@ -75,16 +75,18 @@ pub(super) fn require(checks: &[Check]) -> Result<(), CliError> {
 
 /// The checks that do not depend on settings.
 pub(super) fn system() -> Vec<Check> {
-    let root = match rustix::process::geteuid().is_root() {
-        true => Passed.of("root", "running as root"),
-        false => Failed.of("root", "this needs root; run it with sudo"),
+    let root = if rustix::process::geteuid().is_root() {
+        Passed.of("root", "running as root")
+    } else {
+        Failed.of("root", "this needs root; run it with sudo")
     };
-    let systemd = match Path::new("/run/systemd/system").is_dir() {
-        true => Passed.of("systemd", "running"),
-        false => Failed.of(
+    let systemd = if Path::new("/run/systemd/system").is_dir() {
+        Passed.of("systemd", "running")
+    } else {
+        Failed.of(
             "systemd",
             "systemd is not running; start `skiff server` and `skiff agent` with this machine's init system",
-        ),
+        )
     };
     vec![root, systemd]
 }
@@ -264,9 +266,8 @@ fn is_too_old(version: &str) -> Option<bool> {
 /// The programs that an agent runs, and whether the kernel has nftables.
 async fn programs() -> Check {
     let needed = [("nft", "nftables"), ("iptables", "iptables"), ("modprobe", "kmod")];
-    let missing = needed.into_iter();
     let (names, packages): (Vec<_>, Vec<_>) =
-        missing.filter(|(name, _)| find_program(name).is_none()).unzip();
+        needed.into_iter().filter(|(name, _)| find_program(name).is_none()).unzip();
     if !names.is_empty() {
         let (names, packages) = (names.join(", "), packages.join(" "));
         let why = format!("programs are missing ({names}); run `apt-get install {packages}`");
@@ -298,8 +299,8 @@ fn cgroups() -> Check {
         // The directory alone may be an unused mount point.
         None => root.join(name).join("cgroup.procs").exists(),
     };
-    let needed = ["cpu", "memory", "pids"].into_iter();
-    let missing: Vec<&str> = needed.filter(|name| !has(name)).collect();
+    let missing: Vec<&str> =
+        ["cpu", "memory", "pids"].into_iter().filter(|name| !has(name)).collect();
     match missing.as_slice() {
         [] if unified.is_some() => Passed.of("cgroups", "version 2"),
         [] => Passed.of("cgroups", "version 1"),

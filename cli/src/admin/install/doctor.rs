@@ -43,9 +43,10 @@ pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {
     }
     print::text(&table.text(true))?;
     print::text(&exposed)?;
-    match checks.iter().any(|check| check.outcome == Failed) {
-        true => Err(CliError::Reported),
-        false => Ok(()),
+    if checks.iter().any(|check| check.outcome == Failed) {
+        Err(CliError::Reported)
+    } else {
+        Ok(())
     }
 }
 

@@ -107,7 +107,9 @@ fn pod_access(agent: &AgentArgs, settings: &Value) -> String {
     let allowed = agent.allow_pod_access_from.iter().map(|range| format!(", and {range}"));
     let who = match agent.network {
         routes::Mode::Wireguard => "only the cluster".to_owned(),
-        _ if is_closed(settings) => format!("only the cluster{}", String::from_iter(allowed)),
+        _ if is_closed(settings) => {
+            format!("only the cluster{}", allowed.into_iter().collect::<String>())
+        }
         routes::Mode::Auto | routes::Mode::Direct | routes::Mode::Vxlan => {
             "ANY machine with a route to them; see `skiff status`".to_owned()
         }
@@ -162,7 +164,7 @@ fn table(all: Vec<Exposed>) -> String {
     }
     let mut table = Table::new(&["EXPOSED PORT", "ADDRESSES", "BECAUSE OF"]);
     for (((number, protocol), reason), addresses) in rows {
-        let addresses = Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ");
+        let addresses = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         table.row(vec![format!("{number}/{protocol}"), addresses, reason]);
     }
     table.text(true)

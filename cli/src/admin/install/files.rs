@@ -25,8 +25,7 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 
 /// Finds a program where a service would.
 pub(super) fn find_program(name: &str) -> Option<PathBuf> {
-    let mut paths = PATH.split(':').map(|dir| Path::new(dir).join(name));
-    paths.find(|path| path.is_file())
+    PATH.split(':').map(|dir| Path::new(dir).join(name)).find(|path| path.is_file())
 }
 
 /// Excludes other runs of `install` and `uninstall` until the returned file is dropped.
@@ -89,8 +88,8 @@ pub(super) fn write_settings(service: &Service, existing: &Existing) -> Result<R
         settings.set("token-file", token_file.to_string_lossy());
     }
     let variables = existing.running.iter().flat_map(|one| &one.environment);
-    let lines = variables.map(|(name, value)| format!("{name}={}\n", print::quote(value)));
-    let lines: String = lines.collect();
+    let lines: String =
+        variables.map(|(name, value)| format!("{name}={}\n", print::quote(value))).collect();
     if !lines.is_empty() {
         write(&beside_config(role, "env"), lines.as_bytes(), 0o600)?;
     }
@@ -144,8 +143,7 @@ pub(super) fn install_binary(role: Role) -> Result<(), CliError> {
             "The {role} keeps its installed version; to change it, run `skiff upgrade FILE`"
         ));
     }
-    let mut links = Role::ALL.into_iter().map(Role::link);
-    let first = links.find(|link| link.exists());
+    let first = Role::ALL.into_iter().map(Role::link).find(|link| link.exists());
     link(Path::new(layout::COMMAND), &first.unwrap_or(binary))
 }
 
@@ -185,10 +183,7 @@ pub(super) fn is_applied(role: Role, pid: u32) -> bool {
 
 /// Records that the service is about to restart, so that the next run restarts it if this one is interrupted.
 pub(super) fn mark_unapplied(role: Role) -> Result<(), CliError> {
-    match has_started(role) {
-        true => write(&applied_file(role), b"", 0o600),
-        false => Ok(()),
-    }
+    if has_started(role) { write(&applied_file(role), b"", 0o600) } else { Ok(()) }
 }
 
 /// Records that the service has started with the current files.

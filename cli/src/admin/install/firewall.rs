@@ -146,8 +146,9 @@ fn is_open(
     family: Family,
 ) -> Option<Option<bool>> {
     let serves = |own: IpAddr| {
-        let mut all = port.addresses.iter();
-        all.any(|at| Family::of(*at) == family && (at.is_unspecified() || *at == own))
+        port.addresses
+            .iter()
+            .any(|at| Family::of(*at) == family && (at.is_unspecified() || *at == own))
     };
     let served = addresses.iter().filter(|(_, own)| Family::of(*own) == family && serves(*own));
     let verdicts = served.map(|(link, destination)| {

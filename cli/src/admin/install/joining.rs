@@ -39,7 +39,7 @@ pub(super) async fn survey(
     let is_direct = servers.iter().all(|server| network.servers.contains(&server.authority()));
     network.client.take_if(|_| !is_direct);
     if services.iter().any(|service| service.role == Role::Agent && request.is_new(service)) {
-        let wanted = Vec::from_iter(network.ranges.iter().filter_map(|range| range.parse().ok()));
+        let wanted: Vec<_> = network.ranges.iter().filter_map(|range| range.parse().ok()).collect();
         check_ranges(&wanted, &ranges::of_kernel().await)?;
     }
     Ok(Some(network))
@@ -79,7 +79,7 @@ async fn describe(servers: &[Server], path: &str, token: &JoinToken) -> Option<J
 }
 
 fn unreachable(servers: &[Server]) -> CliError {
-    let urls = Vec::from_iter(servers.iter().map(ToString::to_string)).join(", ");
+    let urls = servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     CliError::Usage(format!(
         "nothing was changed: this machine cannot reach {urls}. Check the firewalls, and that the servers' certificates have these \
          addresses. If the machines share no private network, as behind NAT, run this on each server with its public IP: \

@@ -254,8 +254,11 @@ fn merged(
         ));
     }
     let mut settings = existing.settings().unwrap_or_default();
-    let stored = existing.stored.as_ref().map(|stored| data_dir(role, stored));
-    let stored = stored.filter(|directory| (request.has_data)(role, directory));
+    let stored = existing
+        .stored
+        .as_ref()
+        .map(|stored| data_dir(role, stored))
+        .filter(|directory| (request.has_data)(role, directory));
     let old = stored.unwrap_or_else(|| data_dir(role, &settings));
     settings.merge(flags);
     settings.set_default(DATA_DIR, role.data_dir().to_string_lossy());
@@ -321,7 +324,9 @@ fn agent(
         settings.set("token-file", file.to_string_lossy());
     }
     let is_added = machine.agent.settings().is_none();
-    if let Some(name) = server.get("name").filter(|_| is_added) {
+    if let Some(name) = server.get("name")
+        && is_added
+    {
         settings.set_default("name", name);
     }
     let gets_server = machine.server.settings().is_none() && machine.agent.running.is_none();
@@ -339,8 +344,8 @@ fn local_url(request: &Request, server: &ServerArgs) -> String {
     if !listen.ip().is_unspecified() {
         return format!("https://{listen}");
     }
-    let advertised = server.advertise.iter();
-    let mut candidates = advertised.flat_map(|host| [host.clone(), format!("{host}:{port}")]);
+    let mut candidates =
+        server.advertise.iter().flat_map(|host| [host.clone(), format!("{host}:{port}")]);
     let is_own = |route: Route| route.from == route.to.ip() && route.to.port() == port;
     let own = candidates.find(|address| (request.source)(address).is_some_and(is_own));
     let loopback = || format!("127.0.0.1:{port}");

@@ -104,8 +104,7 @@ fn processes_for(machine: &Machine, number: u16) -> impl Iterator<Item = u32> {
         let all = listeners(&Service { role, settings }).ok()?;
         all.iter().find(|own| own.address.port() == number)?;
         let of_service = (!existing.unit.is_stopped()).then_some(existing.unit.pid);
-        let by_hand = existing.running.as_ref().map(|process| process.pid);
-        by_hand.or(of_service)
+        existing.running.as_ref().map(|process| process.pid).or(of_service)
     })
 }
 
@@ -121,8 +120,7 @@ fn listens_on(pid: u32, number: u16) -> bool {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
     let lines = tables.iter().flatten().flat_map(|table| table.lines());
     let sockets: Vec<PathBuf> = lines.filter_map(socket).collect();
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
-    let mut descriptors = descriptors.flatten().flatten();
+    let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
     descriptors.any(|entry| fs::read_link(entry.path()).is_ok_and(|to| sockets.contains(&to)))
 }
 

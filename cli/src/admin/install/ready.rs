@@ -81,8 +81,8 @@ async fn is_voter(client: &Client, server: &Service) -> Result<(), String> {
     if read::at(&status, "/leader").as_u64().unwrap_or(0) == 0 {
         return Err("the cluster has no leader; start the other servers".to_owned());
     }
-    let mut members = read::items(&status, "/members").iter();
-    let own = members.find(|member| member.get("id") == record.get("id"));
+    let own =
+        read::items(&status, "/members").iter().find(|member| member.get("id") == record.get("id"));
     match own.map(|member| read::text(member, "/role")) {
         Some("leader" | "voter") => Ok(()),
         _ => Err("it is not a voter; check that the other servers can reach its port".to_owned()),

@@ -108,8 +108,7 @@ fn is_trusted(pid: u32) -> bool {
 /// The system service whose cgroup contains the process.
 fn unit_of(pid: u32) -> Option<String> {
     let cgroups = fs::read_to_string(proc(pid, "cgroup")).ok()?;
-    let mut lines = cgroups.lines();
-    let unit = lines.find_map(|line| Some(line.split_once(":/system.slice/")?.1))?;
+    let unit = cgroups.lines().find_map(|line| Some(line.split_once(":/system.slice/")?.1))?;
     unit.ends_with(".service").then(|| unit.to_owned())
 }
 
@@ -168,7 +167,9 @@ impl Running {
             return Ok(());
         }
         let target = i32::try_from(pid).ok().and_then(Pid::from_raw);
-        if let Some(target) = target.filter(|_| is_hand_started(role, pid)) {
+        if let Some(target) = target
+            && is_hand_started(role, pid)
+        {
             // This fails only if the process has just exited.
             kill_process(target, Signal::TERM).ok();
         }

@@ -165,10 +165,8 @@ pub(super) async fn failure(role: Role, what: &str) -> CliError {
     let identifier = format!("--identifier=skiff-{role}");
     let log = output("journalctl", &[&identifier, JOURNAL_LINES, "--output=cat"]).await;
     let log = log.unwrap_or_default();
-    let is_problem = |line: &&str| {
-        let mut marks = ["error: ", "ERROR", "WARN"].into_iter();
-        marks.any(|mark| line.contains(mark))
-    };
+    let is_problem =
+        |line: &&str| ["error: ", "ERROR", "WARN"].into_iter().any(|mark| line.contains(mark));
     let cause = log.lines().rfind(is_problem).unwrap_or("its log has no error");
     CliError::Usage(format!(
         "the {role} {what} (see `journalctl -u {}`, then repeat this command): {}",

@@ -79,12 +79,13 @@ pub(crate) async fn run(args: &UninstallArgs) -> Result<(), CliError> {
 
 /// Says what is left on this machine and in the cluster.
 fn report(args: &UninstallArgs, is_server: bool, directories: &str) -> Result<(), CliError> {
-    print::line(&match args.purge {
-        true => "Skiff and its data are removed.".to_owned(),
-        false => format!(
+    print::line(&if args.purge {
+        "Skiff and its data are removed.".to_owned()
+    } else {
+        format!(
             "Skiff is removed. Kept for the next `skiff install`: {}, {directories}",
             layout::CONFIG
-        ),
+        )
     })?;
     if is_server && !args.purge {
         print::warning(
@@ -92,14 +93,11 @@ fn report(args: &UninstallArgs, is_server: bool, directories: &str) -> Result<()
              this machine back",
         );
     }
-    print::note(match is_server {
-        true => {
-            "If another machine of the cluster still lists this node, wait until it is NotReady, and run there: \
+    print::note(if is_server {
+        "If another machine of the cluster still lists this node, wait until it is NotReady, and run there: \
              skiff node remove NAME --server-role --yes"
-        }
-        false => {
-            "If the cluster still lists this node, run on a server: skiff node remove NAME --yes"
-        }
+    } else {
+        "If the cluster still lists this node, run on a server: skiff node remove NAME --yes"
     });
     Ok(())
 }
@@ -202,7 +200,7 @@ async fn remove_pods(agent: &Service, docker: Option<DockerRuntime>) -> Result<(
     };
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
     // What this cannot stop, the removal kills.
-    cleanup::halt(&Vec::from_iter(own.iter().filter_map(|one| one.note.clone()))).await;
+    cleanup::halt(&own.iter().filter_map(|one| one.note.clone()).collect::<Vec<_>>()).await;
     cleanup::remove(&own, &others).await.map_err(incomplete)?;
     if !others.is_empty() {
         print::note("Other agents have resources on this machine; see `skiff node clean`");
@@ -259,8 +257,10 @@ fn reason_to_keep(directory: &Path, mounts: &str) -> Option<String> {
     if is_home || SYSTEM.split(' ').any(|one| directory == Path::new(one)) {
         return Some("is a directory of the system".to_owned());
     }
-    let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
-    let mut points = points.map(|point| PathBuf::from(point.replace("\\040", " ")));
+    let mut points = mounts
+        .lines()
+        .filter_map(|line| line.split(' ').nth(1))
+        .map(|point| PathBuf::from(point.replace("\\040", " ")));
     let inside = points.find(|point| point.starts_with(directory) && point != directory)?;
     Some(format!("has a file system mounted at {}", inside.display()))
 }

@@ -56,8 +56,9 @@ pub(crate) fn read_text(path: &Path) -> Result<String, ConfigFileError> {
     let limit = FILE_MAX as u64 + 1;
     let read = File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes));
     let size = read.map_err(|source| ConfigFileError::Read { path: path.to_owned(), source })?;
-    let text = manifest::to_text(bytes).filter(|_| size <= FILE_MAX);
-    let text = text.ok_or_else(|| ConfigFileError::NotText(path.to_owned()))?;
+    let text = manifest::to_text(bytes)
+        .filter(|_| size <= FILE_MAX)
+        .ok_or_else(|| ConfigFileError::NotText(path.to_owned()))?;
     let text = text.trim_start_matches('\u{feff}');
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
@@ -80,8 +81,9 @@ pub(super) fn parse(role: Role, file: &str, text: &str) -> Result<Settings, Conf
     let mut settings = Settings::default();
     for (key, value) in entries {
         let index = line_of(text, key);
-        let arg = find(&command, key).filter(|_| key != CONFIG);
-        let arg = arg.ok_or_else(|| wrong((index, unknown(role, &command, key))))?;
+        let arg = find(&command, key)
+            .filter(|_| key != CONFIG)
+            .ok_or_else(|| wrong((index, unknown(role, &command, key))))?;
         let rest: Vec<&str> = text.lines().skip(index).collect();
         let values = values(arg, value, &rest).and_then(|values| check(&command, key, values));
         let values = values.map_err(|why| wrong((index, format!("{key}: {why}"))))?;
@@ -140,11 +142,10 @@ fn scalar(value: &Value, rest: &[&str]) -> Result<String, String> {
             let text = number.to_string();
             let is_gap = |c: char| !c.is_alphanumeric() && !".-+_".contains(c);
             let mut words = rest.iter().flat_map(|line| line.split(is_gap));
-            match words.any(|word| word == text) {
-                true => Ok(text),
-                false => {
-                    Err(format!("YAML reads the value as the number {text}; put it in quotes"))
-                }
+            if words.any(|word| word == text) {
+                Ok(text)
+            } else {
+                Err(format!("YAML reads the value as the number {text}; put it in quotes"))
             }
         }
         Value::Null => Err("the value is missing; add one, or remove the line".to_owned()),

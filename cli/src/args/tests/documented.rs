@@ -29,7 +29,7 @@ type Lines = Vec<(Form, String)>;
 /// The code spans of a text.
 fn spans(text: &str) -> Lines {
     let spans = text.split('`').skip(1).step_by(2);
-    Vec::from_iter(spans.map(|span| (Form::Mention, span.replace("\\|", "|"))))
+    spans.map(|span| (Form::Mention, span.replace("\\|", "|"))).collect()
 }
 
 /// The code spans of a message, and the commands that follow `opener` up to the end of their clause.
@@ -65,9 +65,8 @@ fn script(text: &str) -> Lines {
 
 /// The commands of a transcript, and those that its output advises.
 fn transcript(text: &str) -> Lines {
-    let of_line = |line: &str| match line.trim_start().starts_with("$ ") {
-        true => script(line),
-        false => advice(line, ": "),
+    let of_line = |line: &str| {
+        if line.trim_start().starts_with("$ ") { script(line) } else { advice(line, ": ") }
     };
     joined(text).lines().flat_map(of_line).collect()
 }
@@ -121,18 +120,16 @@ fn is_placeholder(word: &str) -> bool {
 
 /// Makes the argument that errors show as `shown`, such as `--to <TIME>` or `[ROLE]`, accept any value.
 fn relax(command: Command, shown: &str) -> Command {
-    let mut parts = shown.trim_start_matches(['-', '<', '[']).split([' ', '[', ']', '>']);
-    let name = parts.next();
+    let name = shown.trim_start_matches(['-', '<', '[']).split([' ', '[', ']', '>']).next();
     let is_named = |arg: &Arg| {
         let value_name = arg.get_value_names().and_then(<[_]>::first);
         arg.get_action().takes_values()
             && arg.get_long().or(value_name.map(|one| one.as_str())) == name
     };
     command
-        .mut_args(|arg| match is_named(&arg) {
-            true => arg.value_parser(clap::value_parser!(String)),
-            false => arg,
-        })
+        .mut_args(
+            |arg| if is_named(&arg) { arg.value_parser(clap::value_parser!(String)) } else { arg },
+        )
         .mut_subcommands(|below| relax(below, shown))
 }
 
@@ -145,9 +142,10 @@ fn fault(root: &mut Command, mut form: Form, written: &[String]) -> Option<Strin
         if is_omission || word == "--config" {
             form = Form::Mention;
         }
-        let required = match word.contains('[') && !word.starts_with('[') {
-            true => word,
-            false => word.trim_matches(['[', ']']),
+        let required = if word.contains('[') && !word.starts_with('[') {
+            word
+        } else {
+            word.trim_matches(['[', ']'])
         };
         words.extend(required.split('|').next().filter(|_| !is_omission));
         let template = word.split_once("jsonpath=");
@@ -222,7 +220,7 @@ fn assert_valid(places: &str, least: usize, extract: impl Fn(&Path, &str) -> Lin
         let found = outcomes.into_iter().flatten();
         faults.extend(found.map(|fault| format!("{}: {fault}\n", name.display())));
     }
-    assert!(faults.is_empty(), "{}", String::from_iter(faults));
+    assert!(faults.is_empty(), "{}", faults.into_iter().collect::<String>());
     assert!(count >= least, "only {count} command lines were found");
 }
 

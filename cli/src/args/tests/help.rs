@@ -33,9 +33,9 @@ fn help(line: &str) -> String {
 #[test]
 fn every_visible_command_is_in_exactly_one_group() {
     let root = definition();
-    let visible = root.get_subcommands().filter(|one| !one.is_hide_set());
-    let mut visible = Vec::from_iter(visible.map(Command::get_name));
-    let mut grouped = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
+    let mut visible: Vec<_> =
+        root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
+    let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
     visible.sort_unstable();
     grouped.sort_unstable();
     assert_eq!(grouped, visible);
@@ -63,7 +63,7 @@ fn every_command_shows_examples_and_each_that_runs_has_its_own() {
             runnable.push(path);
         }
     }
-    let mut described = Vec::from_iter(EXAMPLES.iter().filter_map(|one| one.lines().next()));
+    let mut described: Vec<_> = EXAMPLES.iter().filter_map(|one| one.lines().next()).collect();
     runnable.sort_unstable();
     described.sort_unstable();
     assert_eq!(described, runnable);
@@ -74,7 +74,7 @@ fn every_example_parses_and_names_its_own_command() {
     let root = definition();
     for paragraph in EXAMPLES.iter() {
         let (path, rest) = paragraph.split_once('\n').unwrap();
-        for pair in Vec::from_iter(rest.lines()).chunks(2) {
+        for pair in rest.lines().collect::<Vec<_>>().chunks(2) {
             let [comment, line] = pair else {
                 panic!("{path}: a comment or a command line is missing");
             };
@@ -84,7 +84,7 @@ fn every_example_parses_and_names_its_own_command() {
             let parsed = root.clone().try_get_matches_from(words);
             let matches = parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
             let levels = std::iter::successors(matches.subcommand(), |(_, one)| one.subcommand());
-            let names = Vec::from_iter(levels.map(|(name, _)| name));
+            let names: Vec<_> = levels.map(|(name, _)| name).collect();
             assert_eq!(names.join(" "), path, "{line}");
         }
     }
@@ -96,7 +96,7 @@ fn synonyms_work_wherever_one_of_them_does() {
     let commands = walk(&root, "");
     for row in [&["ls", "list"][..], &["rm", "remove", "delete"]] {
         let below = commands.iter().filter_map(|(path, _)| path.rsplit_once(' '));
-        let found = Vec::from_iter(below.filter(|(_, name)| row.contains(name)));
+        let found: Vec<_> = below.filter(|(_, name)| row.contains(name)).collect();
         assert!(found.len() > 1, "{row:?}");
         for (parent, name) in found {
             let expected = help(&format!("skiff {parent} {name} -h"));

@@ -29,7 +29,7 @@ fn the_cli_reference_matches_the_definitions() {
     let mut sections = String::new();
     for (heading, names) in GROUPS {
         let links = names.split(' ').map(|name| format!("[{name}](#skiff-{name})"));
-        index += &format!("| {heading} | {} |\n", Vec::from_iter(links).join(", "));
+        index += &format!("| {heading} | {} |\n", links.into_iter().collect::<Vec<_>>().join(", "));
         sections += &format!("\n## {heading}\n");
         let commands = names.split(' ').filter_map(|name| root.find_subcommand(name));
         sections.extend(commands.map(|command| section(command, "###")));
@@ -54,7 +54,7 @@ fn section(command: &Command, level: &str) -> String {
     let about = about.unwrap_or_else(|| panic!("{name} has no help text"));
     let about = escape(about.to_string().replace("\n\n", ". ").trim_end_matches('.'));
     let mut text = format!("\n{level} {name}\n\n{about}.");
-    let below = String::from_iter(subcommands(command).map(|sub| section(sub, "####")));
+    let below: String = subcommands(command).map(|sub| section(sub, "####")).collect();
     let also_runs_alone = command.is_subcommand_negates_reqs_set();
     if command.has_subcommands() && !also_runs_alone {
         return text + "\n" + &below;
@@ -82,7 +82,7 @@ fn section(command: &Command, level: &str) -> String {
 fn examples(command: &Command) -> String {
     let help = command.get_after_help().unwrap().to_string();
     let lines = help.lines().skip(1).map(str::trim_start);
-    format!("\n```sh\n{}\n```\n", Vec::from_iter(lines).join("\n"))
+    format!("\n```sh\n{}\n```\n", lines.into_iter().collect::<Vec<_>>().join("\n"))
 }
 
 /// A table of arguments, without the columns that would be empty.
@@ -126,8 +126,10 @@ fn default(arg: &Arg) -> String {
         // The value that clap holds depends on the environment of this test.
         return "`$DOCKER_HOST`, or `unix:///var/run/docker.sock`".to_owned();
     }
-    let values = arg.get_default_values().iter();
-    let values = values.filter(|value| arg.get_action().takes_values() && !value.is_empty());
+    let values = arg
+        .get_default_values()
+        .iter()
+        .filter(|value| arg.get_action().takes_values() && !value.is_empty());
     code(values.map(|value| value.display().to_string()))
 }
 

@@ -31,7 +31,7 @@ fn of_skiff(words: &[String]) -> Vec<Vec<String>> {
                 word.split(' ').next().is_some_and(|one| one == "sudo" || is_skiff(one))
             };
             let remote = rest.iter().skip_while(|word| !starts(word));
-            invocations(&Vec::from_iter(remote.cloned()).join(" "))
+            invocations(&remote.cloned().collect::<Vec<_>>().join(" "))
         }
         [first, _user, rest @ ..] if first == "-u" => of_skiff(rest),
         [first, rest @ ..] if is_prefix(first) => of_skiff(rest),
@@ -109,7 +109,7 @@ fn invocations_are_found_in_shell_lines() {
     ];
     for (line, expected) in cases {
         let found = invocations(line);
-        let found = Vec::from_iter(found.iter().map(|words| words[1..].join(",")));
+        let found: Vec<_> = found.iter().map(|words| words[1..].join(",")).collect();
         assert_eq!(found.join(" "), expected, "{line}");
     }
 }

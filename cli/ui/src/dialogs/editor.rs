@@ -30,12 +30,14 @@ fn decoded(value: &Value) -> Option<String> {
 }
 
 pub(super) fn to_text(kind: Kind, mut object: Value) -> String {
-    if let Some(fields) = object.as_object_mut().filter(|_| kind == Kind::Secret)
+    if let Some(fields) = object.as_object_mut()
+        && kind == Kind::Secret
         && let Some(Value::Object(mut data)) = fields.remove("data")
     {
-        let texts =
-            data.iter().filter_map(|(name, value)| Some((name.clone(), decoded(value)?.into())));
-        let texts = Map::from_iter(texts);
+        let texts: Map<_, _> = data
+            .iter()
+            .filter_map(|(name, value)| Some((name.clone(), decoded(value)?.into())))
+            .collect();
         data.retain(|name, _| !texts.contains_key(name));
         let parts = [("data", data), ("stringData", texts)].into_iter();
         fields.extend(
@@ -49,7 +51,7 @@ pub(super) fn from_text(kind: Kind, text: &str) -> Outcome<Value> {
     let [document] =
         <[_; 1]>::try_from(manifest::parse("YAML", text)?).map_err(|_| Invalid::NotOneObject)?;
     let mut object = document.value;
-    let fields = object.as_object_mut().filter(|_| kind == Kind::Secret);
+    let fields = if kind == Kind::Secret { object.as_object_mut() } else { None };
     let texts = fields.and_then(|fields| fields.remove("stringData")).unwrap_or_default();
     for (name, value) in json::entries(&texts, "") {
         let text = value.as_str().ok_or_else(|| Invalid::NotText(name.into()))?;

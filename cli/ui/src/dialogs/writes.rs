@@ -105,7 +105,9 @@ fn edited(form: &Link, key: &Key, current: &Value, is_guarded: bool) -> Outcome<
     let merged =
         diff::carry_over(&original, &editor::from_text(key.kind, form.get("yaml"))?, current);
     let mut merged = merged.map_err(|fields| Invalid::Changed(fields.join(", ")))?;
-    if let Some(meta) = read::map_at(&mut merged, "metadata").filter(|_| !is_guarded) {
+    if let Some(meta) = read::map_at(&mut merged, "metadata")
+        && !is_guarded
+    {
         meta.remove("resourceVersion");
     }
     Ok(merged)
@@ -189,11 +191,10 @@ impl Dialog<'_> {
         } else {
             question.requests = requests(self.api, write, &self.form, false).await?;
         }
-        let request = match write == Write::Undo {
-            true => undo(&self.form)?.query("dryRun", "All"),
-            false => {
-                Request::new(Method::POST, protocol::PLAN).json("application/json", &question)?
-            }
+        let request = if write == Write::Undo {
+            undo(&self.form)?.query("dryRun", "All")
+        } else {
+            Request::new(Method::POST, protocol::PLAN).json("application/json", &question)?
         };
         let plan: Plan = self.api.get(request).await?;
         let deletes = reports::deletions(&plan) > 0;
@@ -208,9 +209,8 @@ impl Dialog<'_> {
 
     pub(super) async fn apply(&self, write: Write) -> Outcome<()> {
         let client = self.client();
-        let mut all = Vec::from_iter(
-            requests(self.api, write, &self.form, true).await?.iter().map(to_request),
-        );
+        let mut all: Vec<_> =
+            requests(self.api, write, &self.form, true).await?.iter().map(to_request).collect();
         if write == Write::Undo {
             all.push(undo(&self.form)?);
         }

@@ -16,10 +16,8 @@ const EVENTS_SHOWN: usize = 100;
 pub(super) async fn events(view: View<'_>) -> Fetched<Markup> {
     let link = view.link;
     let only_warnings = link.get("tab") == "warnings";
-    let options = match only_warnings {
-        true => ListOptions::field("type=Warning"),
-        false => ListOptions::default(),
-    };
+    let options =
+        if only_warnings { ListOptions::field("type=Warning") } else { ListOptions::default() };
     let mut all =
         view.api.first(listing(Kind::Event, view.namespace(), &options), EVENTS_MAX).await?;
     let is_cut = all.len() == EVENTS_MAX;

@@ -104,7 +104,7 @@ async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let api = view.api;
     let Loaded { application, workloads } = loaded;
     let services = members(application, |kind| kind == Kind::Service);
-    let measured = Vec::from_iter(workloads.iter().map(|(key, _)| key.clone()));
+    let measured: Vec<_> = workloads.iter().map(|(key, _)| key.clone()).collect();
     let others = members(application, |kind| {
         matches!(kind, Kind::HorizontalPodAutoscaler | Kind::PersistentVolumeClaim)
     });
@@ -117,7 +117,7 @@ async fn summary(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     )?;
     let (autoscalers, claims): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|(key, _)| key.kind == Kind::HorizontalPodAutoscaler);
-    let claims = Vec::from_iter(claims.into_iter().map(|(_, claim)| claim));
+    let claims: Vec<_> = claims.into_iter().map(|(_, claim)| claim).collect();
     let catalog = data::Catalog::read(api, Some(&application.namespace)).await?;
     Ok(html! {
         div #why { (health) }
@@ -137,8 +137,8 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let application = &loaded.application;
     let status: Status = view.api.get(status_of(Some(&application.namespace))).await?;
     let problems = Problems::of(&status);
-    let mut found =
-        Vec::from_iter(application.members.iter().filter_map(|one| problems.about(one)));
+    let mut found: Vec<_> =
+        application.members.iter().filter_map(|one| problems.about(one)).collect();
     found.sort_by_key(|one| one.severity);
     let is_unready = |(key, object): &&(Key, Value)| {
         let count = pod_count(key.kind, object);
@@ -146,20 +146,23 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     };
     let unready = loaded.workloads.iter().filter(is_unready).map(|(key, _)| key.clone());
     let mut seen = BTreeSet::new();
-    let suspects = found.iter().filter_map(|one| key_of(one.subject())).chain(unready);
-    let suspects =
-        Vec::from_iter(suspects.filter(|key| seen.insert(key.clone())).take(EXPLAINED_MAX));
-    let questions = Vec::from_iter(
-        suspects.iter().map(|key| view.api.get::<Explanation>(about(protocol::WHY, key))),
-    );
+    let suspects: Vec<_> = found
+        .iter()
+        .filter_map(|one| key_of(one.subject()))
+        .chain(unready)
+        .filter(|key| seen.insert(key.clone()))
+        .take(EXPLAINED_MAX)
+        .collect();
+    let questions: Vec<_> =
+        suspects.iter().map(|key| view.api.get::<Explanation>(about(protocol::WHY, key))).collect();
     let answers = try_join_all(questions).await?;
     let mut seen = BTreeSet::new();
-    let causes = suspects
+    let causes: Vec<_> = suspects
         .iter()
         .zip(&answers)
-        .flat_map(|(key, answer)| answer.problems.iter().map(move |one| (key, one)));
-    let causes =
-        Vec::from_iter(causes.filter(|(_, one)| seen.insert((one.cause, &one.object, &one.field))));
+        .flat_map(|(key, answer)| answer.problems.iter().map(move |one| (key, one)))
+        .filter(|(_, one)| seen.insert((one.cause, &one.object, &one.field)))
+        .collect();
     Ok(html! {
         @for (key, cause) in &causes { (reports::problem(view, key, cause)) }
         @if causes.is_empty() {

@@ -163,7 +163,7 @@ pub(super) async fn of_namespace(view: View<'_>, namespace: &str) -> Fetched<Mar
 /// What one backup holds.
 fn contents(view: View<'_>, backup: &Backup) -> Markup {
     let mut namespaces = Table::new(&["Namespace", ""]);
-    let mut names = Vec::from_iter(&backup.namespaces);
+    let mut names: Vec<_> = backup.namespaces.iter().collect();
     names.sort_by_key(|name| name.starts_with("kube-"));
     for name in names {
         namespaces.row(name, [html! { (name) }, namespace_actions(view, backup, name)]);
@@ -171,7 +171,7 @@ fn contents(view: View<'_>, backup: &Backup) -> Markup {
     let mut claims = Table::new(&["Claim", "Data", "Size", "Added", "Paused", ""]);
     for (name, claim) in &backup.claims {
         let data = claim.data.as_ref();
-        let key = key_named(Kind::PersistentVolumeClaim, name).filter(|_| data.is_some());
+        let key = if data.is_some() { key_named(Kind::PersistentVolumeClaim, name) } else { None };
         let restore = key.map(|key| {
             let new = format!("{}-restored", key.name);
             offer(

@@ -93,8 +93,8 @@ impl Catalog {
     pub(super) fn points(&self, view: View<'_>, is_wanted: impl Fn(&str) -> bool) -> Markup {
         let mut trash = Table::new(&["Claim", "Deleted", "Size", "Purged", ""]);
         let mut others = Table::new(&["Claim", "Taken", "Kind", "Location", ""]);
-        let wanted =
-            Vec::from_iter(self.restore_points.iter().filter(|point| is_wanted(&point.claim)));
+        let wanted: Vec<_> =
+            self.restore_points.iter().filter(|point| is_wanted(&point.claim)).collect();
         for point in wanted.iter().take(POINTS_SHOWN) {
             let identity = format!("{} {}", point.claim, point.location);
             let volume = self.volume_of(point).unwrap_or(&Value::Null);

@@ -50,7 +50,7 @@ async fn page(view: View<'_>, title: &str, kind: Option<Kind>, choice: &Markup) 
 }
 
 pub(super) async fn section(view: View<'_>, section: &Section) -> Fetched<Markup> {
-    let offered = Vec::from_iter(section.kinds.iter().filter(|(kind, _)| view.may_list(*kind)));
+    let offered: Vec<_> = section.kinds.iter().filter(|(kind, _)| view.may_list(*kind)).collect();
     let first = offered.first().copied().or(section.kinds.first());
     let kind = view.link.kind().or(first.map(|(kind, _)| *kind));
     let tabs = offered.iter().map(|(own, label)| {
@@ -64,9 +64,8 @@ pub(super) async fn section(view: View<'_>, section: &Section) -> Fetched<Markup
 pub(super) async fn resources(view: View<'_>) -> Fetched<Markup> {
     let has_section =
         |kind: &Kind| SECTIONS.iter().flat_map(|one| one.kinds).any(|(own, _)| own == kind);
-    let mut kinds = Vec::from_iter(
-        view.access.kinds().filter(|kind| !has_section(kind) && view.may_list(*kind)),
-    );
+    let mut kinds: Vec<_> =
+        view.access.kinds().filter(|kind| !has_section(kind) && view.may_list(*kind)).collect();
     kinds.sort_by_key(|kind| (kind.info().group, kind.info().name));
     let links = |is_custom| {
         let own = kinds.iter().filter(|kind| kind.is_custom() == is_custom);
@@ -109,10 +108,13 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
             html! { h1 { "Search" } p.empty { "Type a part of a name, an image or a host." } },
         );
     }
-    let kinds = SECTIONS.iter().flat_map(|one| one.kinds).map(|(kind, _)| *kind);
-    let kinds = kinds.chain(view.access.custom_kinds.iter().copied());
-    let kinds = kinds.filter(|kind| *kind != Kind::Event && view.may_list(*kind));
-    let searches = Vec::from_iter(kinds.map(|kind| Box::pin(search_kind(view, kind, &filter))));
+    let kinds = SECTIONS
+        .iter()
+        .flat_map(|one| one.kinds)
+        .map(|(kind, _)| *kind)
+        .chain(view.access.custom_kinds.iter().copied())
+        .filter(|kind| *kind != Kind::Event && view.may_list(*kind));
+    let searches: Vec<_> = kinds.map(|kind| Box::pin(search_kind(view, kind, &filter))).collect();
     let results: Vec<_> = stream::iter(searches).buffered(SEARCHES_AT_ONCE).try_collect().await?;
     let applications = application::all_in(view.api, view.link.namespace()).await?;
     let mut table = Table::new(&["Object", "Match"]);
@@ -131,8 +133,11 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
             ],
         );
     }
-    let cut = results.iter().filter(|(_, found)| found.has_unread || found.rows.len() > HITS_MAX);
-    let cut = Vec::from_iter(cut.map(|(kind, _)| *kind));
+    let cut: Vec<_> = results
+        .iter()
+        .filter(|(_, found)| found.has_unread || found.rows.len() > HITS_MAX)
+        .map(|(kind, _)| *kind)
+        .collect();
     Ok(html! {
         h1 { "Search" }
         section.card { (table.or("Nothing matches.")) }

@@ -141,9 +141,8 @@ impl Merged {
             ));
             containers.truncate(CONTAINERS_MAX);
         }
-        let reads = Vec::from_iter(
-            containers.iter().map(|(pod, name)| read(api, pod, name, range.from, limits)),
-        );
+        let reads: Vec<_> =
+            containers.iter().map(|(pod, name)| read(api, pod, name, range.from, limits)).collect();
         let logs = join_all(reads).await;
         let filter = link.get("q").to_lowercase();
         for ((pod, container), log) in containers.into_iter().zip(logs) {
@@ -190,10 +189,12 @@ impl Merged {
 pub(super) async fn render(view: View<'_>, workloads: &[(Key, Value)]) -> Fetched<Markup> {
     let link = view.link;
     let has_start = !link.get("from").is_empty();
-    let tail = match link.get("q").is_empty() {
-        _ if has_start || !link.get("until").is_empty() => None,
-        true => PAGE.tail,
-        false => Some(FILTERED_LINES),
+    let tail = if has_start || !link.get("until").is_empty() {
+        None
+    } else if link.get("q").is_empty() {
+        PAGE.tail
+    } else {
+        Some(FILTERED_LINES)
     };
     let merged = Merged::read(view.api, link, workloads, Limits { tail, ..PAGE }).await?;
     let skipped = if has_start { 0 } else { merged.lines.len().saturating_sub(LINES_SHOWN) };
@@ -209,7 +210,7 @@ pub(super) async fn render(view: View<'_>, workloads: &[(Key, Value)]) -> Fetche
                 @let time = line.time.rfc3339();
                 div data-key={ (line.time.0) " " (line.source) } {
                     span.f0 title=(time) { (time.get(11..19).unwrap_or(&time)) } " " span.{ "f" (line.source % 5 + 2) } { (merged.source(line)) } " "
-                    (String::from_iter(line.text.chars().take(LINE_MAX)))
+                    (line.text.chars().take(LINE_MAX).collect::<String>())
                 }
             }
         } }
@@ -251,7 +252,7 @@ mod tests {
             let range = Range::of(&Link::parse(&format!("?{query}")), Millis(0));
             merged.add("p/c".into(), log, range, "", Limits { bytes: log.len(), ..PAGE });
             let texts =
-                Vec::from_iter(merged.lines.iter().map(|line| line.text.as_str())).join(" ");
+                merged.lines.iter().map(|line| line.text.as_str()).collect::<Vec<_>>().join(" ");
             assert_eq!((&*texts, merged.notes.len()), (expected, notes), "{name}");
         }
     }

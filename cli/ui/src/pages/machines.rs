@@ -52,9 +52,8 @@ impl Cluster {
     /// The role of the server on a node's machine.
     fn server_on(&self, node: &Node) -> Option<&str> {
         let addresses = node.status().addresses().iter().map(|one| one.address());
-        let names = Vec::from_iter(
-            addresses.filter(|one| !one.starts_with("127.")).chain([json::name(node)]),
-        );
+        let names: Vec<_> =
+            addresses.filter(|one| !one.starts_with("127.")).chain([json::name(node)]).collect();
         let server = items(&self.servers, "/members").iter().find(|member| {
             let host = text(member, "/address").rsplit_once(':').map_or("", |(host, _)| host);
             names.contains(&text(member, "/name")) || names.contains(&host)
@@ -128,9 +127,10 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let nodes = items(&first, "/items");
     let is_few = nodes.len() <= CARDS_MAX;
     let list = if is_few {
-        let cards = Vec::from_iter(
-            nodes.iter().map(|node| Box::pin(card(view, &cluster, Node::of(node), false))),
-        );
+        let cards: Vec<_> = nodes
+            .iter()
+            .map(|node| Box::pin(card(view, &cluster, Node::of(node), false)))
+            .collect();
         let cards = join_all(cards).await;
         html! { @for one in cards { (one) } }
     } else {
@@ -247,10 +247,10 @@ pub(super) async fn card(
         .ready()
         .and_then(|list| list.pointer("/items/0/usage").map(|one| amounts(TextMap::of(one))));
     let pods = pods.ready().unwrap_or_default();
-    let pods = items(&pods, "/items")
+    let mut pods: Vec<_> = items(&pods, "/items")
         .iter()
-        .map(|pod| (json::key(Kind::Pod, pod), total(items(pod, "/containers").iter(), "/usage")));
-    let mut pods = Vec::from_iter(pods);
+        .map(|pod| (json::key(Kind::Pod, pod), total(items(pod, "/containers").iter(), "/usage")))
+        .collect();
     let capacity = amounts(node.status().capacity());
     let mut resource = |title, pick: fn([f64; 2]) -> f64, show: fn(f64) -> String| {
         pods.sort_by(|one, other| pick(other.1).total_cmp(&pick(one.1)));

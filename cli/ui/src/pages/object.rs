@@ -91,7 +91,9 @@ fn for_display(kind: Kind, mut object: Value) -> Value {
             .and_then(Value::as_object_mut)
             .and_then(|fields| fields.remove(field));
     }
-    if let Some(Value::Object(data)) = object.get_mut("data").filter(|_| kind == Kind::Secret) {
+    if let Some(Value::Object(data)) = object.get_mut("data")
+        && kind == Kind::Secret
+    {
         data.values_mut().for_each(|value| *value = "(hidden)".into());
     }
     object

@@ -37,7 +37,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     )?;
     let is_small = report.pods.is_some_and(|pods| pods.total <= EXPLAINED_PODS_MAX);
     let explained = report.findings.iter().take(if is_small { EXPLAINED_MAX } else { 0 });
-    let fixes = join_all(Vec::from_iter(explained.map(|entry| fix(view, entry)))).await;
+    let fixes = join_all(explained.map(|entry| fix(view, entry)).collect::<Vec<_>>()).await;
     let risks = Box::pin(risks(view, &report)).await;
     let nothing = html! {};
     let mut found = report
@@ -158,7 +158,7 @@ fn short_image(image: &str) -> String {
 
 pub(super) fn version(application: &Application) -> Markup {
     let images = &application.images;
-    html! { span title=(Vec::from_iter(images.iter().cloned()).join(" ")) { @match (&application.version, images.first()) {
+    html! { span title=(images.iter().cloned().collect::<Vec<_>>().join(" ")) { @match (&application.version, images.first()) {
         (Some(version), _) => (version),
         (None, Some(image)) => { (short_image(image)) @if images.len() > 1 { span.muted { " +" (images.len() - 1) } } }
         (None, None) => "–",
@@ -189,8 +189,12 @@ fn traffic(application: &Application) -> [Markup; 2] {
 fn list(view: View<'_>, all: &Applications, report: &Status) -> Markup {
     let problems = Problems::of(report);
     let filter = view.link.get("q").to_lowercase();
-    let shown = all.items.iter().filter(|one| matches(one, &filter));
-    let mut shown = Vec::from_iter(shown.map(|one| (problems.health(one), one)));
+    let mut shown: Vec<_> = all
+        .items
+        .iter()
+        .filter(|one| matches(one, &filter))
+        .map(|one| (problems.health(one), one))
+        .collect();
     shown.sort_by_key(|(health, _)| (*health).min(findings::Health::Unverified));
     let (shown, pager) = table::paged(view.link, &shown);
     let requests = format!("Requests in {} min", TRAFFIC_WINDOW.as_secs() / 60);

@@ -53,7 +53,7 @@ fn values(kind: Kind, object: &Value) -> Markup {
     for (name, value) in object.data().entries() {
         let value = text(value, "");
         let shown = html! { @if kind == Kind::Secret { span.muted { "(hidden)" } } @else {
-            pre { (String::from_iter(value.chars().take(VALUE_MAX))) @if value.chars().nth(VALUE_MAX).is_some() { "…" } }
+            pre { (value.chars().take(VALUE_MAX).collect::<String>()) @if value.chars().nth(VALUE_MAX).is_some() { "…" } }
         } };
         table.row(name, [html! { code { (name) } }, wrap(&shown)]);
     }
@@ -89,9 +89,11 @@ async fn runs(view: View<'_>, key: &Key, cron_job: &Value) -> Fetched<Markup> {
 
 async fn of_workload(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
     let own = [(key.clone(), object.clone())];
-    let mut parts = Vec::from_iter(
-        workload::rollout(view, key, object).await?.map(|shown| card("Rollout", &shown)),
-    );
+    let mut parts: Vec<_> = workload::rollout(view, key, object)
+        .await?
+        .map(|shown| card("Rollout", &shown))
+        .into_iter()
+        .collect();
     if key.kind == Kind::CronJob {
         parts.push(runs(view, key, object).await?);
     }

@@ -83,8 +83,8 @@ impl Unit {
 
 /// `None` if the user may read none of them.
 async fn fetch(api: &Api, requests: Vec<Request>) -> Fetched<Option<Series>> {
-    let reads =
-        Vec::from_iter(requests.into_iter().map(|request| api.optional::<Samples>(request)));
+    let reads: Vec<_> =
+        requests.into_iter().map(|request| api.optional::<Samples>(request)).collect();
     let mut sum: Option<Series> = None;
     for one in try_join_all(reads).await?.into_iter().flatten() {
         let series = sum.get_or_insert_default();
@@ -144,9 +144,10 @@ impl Series {
         let paths = runs.filter_map(|run| {
             let (time, value) = run.first()?;
             let start = x(time - interval);
-            let rest = String::from_iter(
-                run.iter().map(|(time, value)| format!("L{:.2} {:.1}", x(*time), y(*value))),
-            );
+            let rest: String = run
+                .iter()
+                .map(|(time, value)| format!("L{:.2} {:.1}", x(*time), y(*value)))
+                .collect();
             let line = format!("M{start:.2} {:.1}{rest}", y(*value));
             let area = format!("{line}V{EXTENT}H{start:.2}Z");
             Some([line, area])
@@ -161,8 +162,8 @@ impl Series {
         capacity: Option<f64>,
         value: impl Fn([f64; 3]) -> f64,
     ) -> Markup {
-        let points =
-            Vec::from_iter(self.sums.iter().map(|(time, sums)| (f64::from(*time), value(*sums))));
+        let points: Vec<_> =
+            self.sums.iter().map(|(time, sums)| (f64::from(*time), value(*sums))).collect();
         let peak = points.iter().map(|point| point.1).fold(0.0, f64::max);
         let top = unit.top(peak, capacity);
         let span = points.first().map_or(0.0, |first| self.end() - first.0);

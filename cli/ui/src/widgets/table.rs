@@ -149,14 +149,19 @@ pub(crate) async fn objects(view: View<'_>, search: &Search<'_>) -> Fetched<Mark
         int(column, "/priority") == 0
             || EXTRA_COLUMNS.contains(&text(column, "/name").to_lowercase().as_str())
     };
-    let columns =
-        found.columns.iter().enumerate().skip(1).filter(|(_, column)| is_worth_showing(column));
-    let columns = Vec::from_iter(columns.map(|(index, column)| (index, text(column, "/name"))));
+    let columns: Vec<_> = found
+        .columns
+        .iter()
+        .enumerate()
+        .skip(1)
+        .filter(|(_, column)| is_worth_showing(column))
+        .map(|(index, column)| (index, text(column, "/name")))
+        .collect();
     let has_namespace =
         view.link.namespace().is_none() && search.kind.info().scope == Scope::Namespaced;
     let headings = ["Name"].into_iter().chain(has_namespace.then_some("Namespace"));
     let mut table =
-        Table::new(&Vec::from_iter(headings.chain(columns.iter().map(|(_, name)| *name))));
+        Table::new(&headings.chain(columns.iter().map(|(_, name)| *name)).collect::<Vec<_>>());
     let (rows, pager) = paged(view.link, &found.rows);
     for (key, cells) in rows {
         let name = html! { span.name { (super::name(view, key)) } @if let Some(found) = problems.about(&key.into()) { " " (findings::badge(found)) } };

@@ -144,12 +144,13 @@ fn describe(alert: &Alert) -> String {
         return format!("{subject}: {}\n{}\n", found.evidence, found.remedy);
     }
     let lasted = human(alert.ended.unwrap_or(alert.started).since(alert.started));
-    match alert.was_sent {
-        true => format!("{subject}: resolved after {lasted}.\n"),
-        false => format!(
+    if alert.was_sent {
+        format!("{subject}: resolved after {lasted}.\n")
+    } else {
+        format!(
             "{subject}: began at {}, and resolved after {lasted}. Its alert could not be delivered.\n",
             alert.started.rfc3339()
-        ),
+        )
     }
 }
 

@@ -79,8 +79,8 @@ impl Address {
 
 impl Environment {
     pub(crate) fn addresses(&self) -> Vec<Address> {
-        let mut found =
-            Vec::from_iter(self.variables.values().flat_map(|one| self.addresses_in(one)));
+        let mut found: Vec<_> =
+            self.variables.values().flat_map(|one| self.addresses_in(one)).collect();
         for (word, pointer) in &self.arguments {
             let word = self.expand(word).unwrap_or_else(|| word.clone());
             let origin = Origin::Pod(pointer.clone());
@@ -102,10 +102,12 @@ impl Environment {
         if variable.is_credential() && variable.is_secret() && !value.contains("://") {
             return Vec::new();
         }
-        let mut found = Vec::from_iter(Address::all_in(value));
+        let mut found: Vec<_> = Address::all_in(value).collect();
         let name = variable.name.to_uppercase();
         let stem = HOST_WORDS.iter().find_map(|word| name.strip_suffix(word));
-        if let Some(stem) = stem.filter(|_| is_host(value)) {
+        if let Some(stem) = stem
+            && is_host(value)
+        {
             let port = self.variables.get(&format!("{stem}PORT"));
             found =
                 vec![Address::logged(value, port.and_then(|one| one.value.as_ref()?.parse().ok()))];

@@ -32,8 +32,8 @@ impl Simulation<'_> {
                     .and_then(|view| view.node.as_ref())
                     .is_some_and(|node| self.is_alive(node))
             };
-            let pods =
-                Vec::from_iter(keys.iter().filter_map(|key| state.get(key)).filter(is_served));
+            let pods: Vec<_> =
+                keys.iter().filter_map(|key| state.get(key)).filter(is_served).collect();
             let writes = pods.into_iter().filter_map(|pod| step(self, pod)).collect();
             self.apply(writes);
             self.run_control_plane()?;

@@ -12,7 +12,7 @@ fn total(rows: &[Pods], workload: &Reference) -> usize {
 }
 
 pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
-    let requested = BTreeSet::from_iter(fork.differences().map(|(key, ..)| Reference::from(key)));
+    let requested: BTreeSet<_> = fork.differences().map(|(key, ..)| Reference::from(key)).collect();
     plan.changes.retain(|one| {
         requested.contains(&one.object)
             || baseline.changes.iter().all(|other| other.object != one.object)
@@ -27,8 +27,8 @@ pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
         // The two forecasts may choose different nodes.
         let workloads =
             anyway.iter().map(|one| &one.workload).filter(|one| !requested.contains(one));
-        let unaffected =
-            BTreeSet::from_iter(workloads.filter(|one| total(own, one) == total(anyway, one)));
+        let unaffected: BTreeSet<_> =
+            workloads.filter(|one| total(own, one) == total(anyway, one)).collect();
         own.retain(|one| !unaffected.contains(&one.workload));
     }
     plan.availability

@@ -57,7 +57,7 @@ impl Report<'_> {
 
     fn objects(&mut self, fork: &Fork) {
         let Simulation { base, state, tally, .. } = self.run;
-        let requested = BTreeSet::from_iter(fork.differences().map(|(key, ..)| key));
+        let requested: BTreeSet<_> = fork.differences().map(|(key, ..)| key).collect();
         let others = tally
             .others
             .iter()
@@ -69,7 +69,7 @@ impl Report<'_> {
             });
         for (key, was, now) in fork.differences().chain(deleted) {
             let action = Verb::between(was, now);
-            let sides = was.zip(now).filter(|_| action == Verb::Update);
+            let sides = if action == Verb::Update { was.zip(now) } else { None };
             let fields = sides.map(|(was, now)| diff::shown(was, now, false)).unwrap_or_default();
             let is_own = requested.contains(key)
                 && [action.word(), "patch"].iter().any(|verb| {
@@ -89,7 +89,7 @@ impl Report<'_> {
             [(); 4].map(|()| BTreeMap::<(&Key, &str, String), usize>::new());
         let is_lost = |node: &&str| run.scenario.without_nodes.iter().any(|lost| lost == node);
         for pod in
-            Vec::from_iter(run.tally.pods.values().filter(|pod| self.sees_pods(&pod.workload)))
+            run.tally.pods.values().filter(|pod| self.sees_pods(&pod.workload)).collect::<Vec<_>>()
         {
             let (from, to) = (
                 active_on(pod.first.as_ref()),
@@ -115,7 +115,7 @@ impl Report<'_> {
                 (Some(_), Some(_), _) => continue,
             };
             *group.entry((&pod.workload, node, reason)).or_default() += 1;
-            let unplaced = pod.last.as_ref().filter(|_| to == Some(""));
+            let unplaced = if to == Some("") { pod.last.as_ref() } else { None };
             self.taken_port(&pod.workload, unplaced);
         }
         let plan = &mut self.plan;
@@ -191,15 +191,15 @@ impl Report<'_> {
                 };
                 (i64::try_from(active).ok()? < wanted).then(|| (owner, value.message().to_owned()))
             });
-        let found = BTreeMap::from_iter(
-            unevicted.chain(uncreated).map(|(object, why)| (owners::top(state, object).key(), why)),
-        );
-        let visible = Vec::from_iter(
-            found
-                .into_iter()
-                .filter(|(key, _)| self.sees_pods(key))
-                .map(|(key, why)| remark(key, why)),
-        );
+        let found: BTreeMap<_, _> = unevicted
+            .chain(uncreated)
+            .map(|(object, why)| (owners::top(state, object).key(), why))
+            .collect();
+        let visible: Vec<_> = found
+            .into_iter()
+            .filter(|(key, _)| self.sees_pods(key))
+            .map(|(key, why)| remark(key, why))
+            .collect();
         self.plan.blocked.extend(visible);
     }
 
@@ -241,10 +241,12 @@ impl Report<'_> {
             {
                 let volumes = spec.template().spec().volumes();
                 let has_claim = volumes.iter().any(Volume::has_persistent_volume_claim);
-                let reason = match key.kind == Kind::StatefulSet || has_claim {
-                    _ if !self.run.has_quorum => " Without a quorum, none is replaced.",
-                    true => " A pod with a fixed identity or local data waits for its node.",
-                    false => "",
+                let reason = if !self.run.has_quorum {
+                    " Without a quorum, none is replaced."
+                } else if key.kind == Kind::StatefulSet || has_claim {
+                    " A pod with a fixed identity or local data waits for its node."
+                } else {
+                    ""
                 };
                 let why =
                     format!("Only {} of its {wanted} pods would be ready.{reason}", found.after);
@@ -256,9 +258,13 @@ impl Report<'_> {
 
     fn claims(&mut self) {
         let Simulation { base, state, tally, .. } = self.run;
-        let volumes = tally.others.iter().filter(|key| key.kind == Kind::PersistentVolume);
-        let volumes =
-            Vec::from_iter(volumes.filter_map(|key| state.get(key)).map(Object::to_value));
+        let volumes: Vec<_> = tally
+            .others
+            .iter()
+            .filter(|key| key.kind == Kind::PersistentVolume)
+            .filter_map(|key| state.get(key))
+            .map(Object::to_value)
+            .collect();
         for key in tally
             .others
             .iter()

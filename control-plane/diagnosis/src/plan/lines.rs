@@ -32,13 +32,14 @@ fn remarks(all: &[Remark]) -> Vec<String> {
 
 fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
     let line = |group: &[Pods]| {
-        let mut nodes = Vec::from_iter(
-            group.iter().take(NODES_MAX).map(|one| format!("{} on {}", one.count, one.node)),
-        );
-        nodes.extend(
-            (group.len() > NODES_MAX)
-                .then(|| format!("others on {} more nodes", group.len() - NODES_MAX)),
-        );
+        let mut nodes: Vec<_> = group
+            .iter()
+            .take(NODES_MAX)
+            .map(|one| format!("{} on {}", one.count, one.node))
+            .collect();
+        if group.len() > NODES_MAX {
+            nodes.push(format!("others on {} more nodes", group.len() - NODES_MAX));
+        }
         Some(format!(
             "{}: {verb} {} ({})",
             group.first()?.workload,

@@ -50,7 +50,7 @@ impl Simulation<'_> {
         }
         let elapsed = self.stamper.at().since(self.began);
         let names = self.state.list(Kind::Node, None).map(|node| node.key().name.to_string());
-        let alive = Vec::from_iter(names.filter(|name| self.is_alive(name)));
+        let alive: Vec<_> = names.filter(|name| self.is_alive(name)).collect();
         let each = |time: Duration| alive.iter().map(|name| (name.clone(), time)).collect();
         let heartbeats = Heartbeats {
             without_heartbeat: each(Duration::ZERO),

@@ -31,9 +31,11 @@ const SERVING: [Kind; 6] = [
 /// What the leader would observe without the machines of the lost nodes.
 pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observations {
     let mut observed = context.observed.clone();
-    let lost = Vec::from_iter(
-        scenario.without_nodes.iter().filter_map(|name| find_node(&context.viewer.state, name)),
-    );
+    let lost: Vec<_> = scenario
+        .without_nodes
+        .iter()
+        .filter_map(|name| find_node(&context.viewer.state, name))
+        .collect();
     let is_lost = |server: &str| {
         scenario.without_nodes.iter().any(|name| name == server)
             || lost.iter().any(|node| context.observed.shares_machine(server, node))
@@ -62,8 +64,8 @@ pub(super) fn lost_quorum(observed: &Observations) -> Option<Outage> {
 
 /// The objects that a change can have affected.
 fn affected<'a>(context: Context<'_>, fork: &Fork, run: &'a Simulation<'_>) -> Vec<&'a Key> {
-    let written = Vec::from_iter(fork.differences().map(|(key, ..)| key));
-    let touched = BTreeSet::from_iter(run.tally.workloads().chain(written.iter().copied()));
+    let written: Vec<_> = fork.differences().map(|(key, ..)| key).collect();
+    let touched: BTreeSet<_> = run.tally.workloads().chain(written.iter().copied()).collect();
     let is_shared = |key: &Key| !WORKLOADS.contains(&key.kind) && key.kind != Kind::Pod;
     // Services and policies have clients in other namespaces, and Ingresses compete for hosts.
     let reaches = |change: &Key, other: &Key| match change.kind {
@@ -78,9 +80,9 @@ fn affected<'a>(context: Context<'_>, fork: &Fork, run: &'a Simulation<'_>) -> V
             || written.iter().any(|change| reaches(change, key));
         is_global && scope.purpose() == Purpose::Survey
     };
-    let nearby = BTreeSet::from_iter(touched.iter().map(|key| &key.namespace));
-    let reconfigured =
-        BTreeSet::from_iter(written.iter().filter(|key| is_shared(key)).map(|key| &key.namespace));
+    let nearby: BTreeSet<_> = touched.iter().map(|key| &key.namespace).collect();
+    let reconfigured: BTreeSet<_> =
+        written.iter().filter(|key| is_shared(key)).map(|key| &key.namespace).collect();
     let mut all = scope.roots(Purpose::Forecast);
     all.retain(|key| match key.kind {
         _ if !is_shared(key) => {
@@ -106,7 +108,7 @@ impl Observer for Relevant<'_> {
             .fork
             .differences()
             .filter(|(key, ..)| matches!(key.kind, Kind::ConfigMap | Kind::Secret));
-        let reconfigured = BTreeSet::from_iter(configs.map(|(key, ..)| &key.namespace));
+        let reconfigured: BTreeSet<_> = configs.map(|(key, ..)| &key.namespace).collect();
         let matters = |inquiry: &Inquiry| match inquiry {
             Inquiry::Container(pod, _) => reconfigured.contains(&pod.key().namespace),
             Inquiry::Port(..) | Inquiry::Certificate(_) | Inquiry::Ingress(_) => true,
@@ -118,7 +120,7 @@ impl Observer for Relevant<'_> {
             | Inquiry::Changes(_)
             | Inquiry::Rollback(_) => false,
         };
-        let passed = Vec::from_iter(inquiries.iter().filter(|one| matters(one)).cloned());
+        let passed: Vec<_> = inquiries.iter().filter(|one| matters(one)).cloned().collect();
         let mut answers = self.observer.answer(&passed).into_iter();
         inquiries.iter().map(|one| matters(one).then(|| answers.next())??).collect()
     }
@@ -170,9 +172,8 @@ pub(super) fn add(
     for ((root, after), before) in
         roots.iter().zip(&outcomes).zip(classify(context, baseline, &roots, run))
     {
-        let known = Vec::from_iter(
-            before.problems.iter().filter(|one| one.is_alarming()).map(Problem::identity),
-        );
+        let known: Vec<_> =
+            before.problems.iter().filter(|one| one.is_alarming()).map(Problem::identity).collect();
         for problem in after.problems.iter().filter(|one| one.is_alarming()) {
             if problem.cause == Cause::StaleConfiguration {
                 add_outdated(plan, fork, problem);

@@ -123,7 +123,9 @@ fn add_database(world: &mut World, class: &str) {
         skiff_engine::policy::volume::first_class,
     ] {
         let mut fork = world.fork();
-        fork.apply(Vec::from_iter(create(&fork.state, &mut world.limits().stamper)));
+        fork.apply(
+            create(&fork.state, &mut world.limits().stamper).into_iter().collect::<Vec<_>>(),
+        );
         world.settle(&fork);
     }
     world.apply(Kind::PersistentVolumeClaim, "data", json!({"spec": {"storageClassName": class, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}));
@@ -193,7 +195,7 @@ fn a_plan_sees_the_loss_of_the_last_copy_of_an_image() {
         let key = skiff_api::Key::new(Kind::ConfigMap, images::NAMESPACE, "skiff-image-app");
         let needed = [].into();
         let write = images::save(&fork.state, &key, &image, &needed, &mut world.limits().stamper);
-        fork.apply(Vec::from_iter(write));
+        fork.apply(write.into_iter().collect::<Vec<_>>());
         world.viewer.state = fork.state;
         for node in holders {
             world.put(
@@ -224,7 +226,7 @@ fn a_plan_counts_servers_and_gateways() {
     ] {
         let plan = world.plan(&world.fork(), &without(lost));
         assert_eq!(
-            Vec::from_iter(plan.outages.iter().map(|one| one.root_cause)),
+            plan.outages.iter().map(|one| one.root_cause).collect::<Vec<_>>(),
             causes,
             "{lost:?}"
         );
@@ -286,7 +288,7 @@ fn the_health_of_a_replicated_volume_is_a_finding() {
         record.copies.entry("n2".into()).or_default().is_kept = true;
     });
     let found = crate::status::survey(world.context(), None).findings;
-    let causes = Vec::from_iter(found.iter().map(|one| one.finding.cause));
+    let causes: Vec<_> = found.iter().map(|one| one.finding.cause).collect();
     assert_eq!(causes, [Cause::VolumeDiverged]);
 }
 
@@ -354,9 +356,10 @@ fn the_risks_of_each_machine_follow_from_its_forecast() {
         let node = database.pod().unwrap().node.as_deref();
         let found = risks::assess(world.context(), None, &world.limits());
         let of = |application: &str, machine: Option<&str>| {
-            let mut all = found.losses.iter();
-            let loss =
-                all.find(|one| one.application == application && one.machine.as_deref() == machine);
+            let loss = found
+                .losses
+                .iter()
+                .find(|one| one.application == application && one.machine.as_deref() == machine);
             loss.map(|one| (short(one.downtime), one.data)).unwrap()
         };
         assert_eq!(of("d/db", node), expected, "{class}");
@@ -364,7 +367,7 @@ fn the_risks_of_each_machine_follow_from_its_forecast() {
         // The only gateway is on n1.
         assert_eq!(of("d/web", Some("n1")), ("down", Data::None));
         assert_eq!(of("d/web", Some("n3")), ("up", Data::None));
-        let mut lacks = Vec::from_iter(found.precautions.iter().map(|one| one.kind));
+        let mut lacks: Vec<_> = found.precautions.iter().map(|one| one.kind).collect();
         assert_eq!(
             lacks.extract_if(.., |one| *one == Lack::OneCopy).count(),
             usize::from(class == "local")

@@ -60,7 +60,7 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
     };
     let has_offsite = schedules.iter().any(is_offsite);
     let points = points::in_namespace(state, "");
-    let mut all = BTreeSet::from_iter(of_cluster(context, has_offsite));
+    let mut all: BTreeSet<_> = of_cluster(context, has_offsite).into_iter().collect();
     all.extend(no_live_restore(context));
     for subject in &subjects {
         let namespace = &subject.application.namespace;
@@ -135,8 +135,8 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
 fn no_live_restore(context: Context<'_>) -> Option<Precaution> {
     let nodes = context.viewer.state.list(Kind::Node, None);
     let ready = nodes.filter(|one| one.node().is_some_and(|view| view.ready));
-    let inquiries = Vec::from_iter(ready.map(|one| Inquiry::Node(one.key().name.clone())));
-    let mut answers = Vec::from_iter(inquiries.iter().zip(context.observer.answer(&inquiries)));
+    let inquiries: Vec<_> = ready.map(|one| Inquiry::Node(one.key().name.clone())).collect();
+    let mut answers: Vec<_> = inquiries.iter().zip(context.observer.answer(&inquiries)).collect();
     answers.retain(
         |(_, answer)| matches!(answer, Some(Answer::Node(health)) if health.lacks_live_restore),
     );
@@ -161,7 +161,10 @@ pub(super) fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precautio
 fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
     let state = &context.viewer.state;
     let key = claim.key();
-    let node = holders(state, claim).pop().filter(|_| record_of(state, key).is_none())?;
+    let node = holders(state, claim).pop()?;
+    if record_of(state, key).is_some() {
+        return None;
+    }
     let remedy = match claim.meta().labels.get(COMPOSE_PROJECT) {
         Some(_) => "In the Compose file, under its volume: x-skiff: {copies: 2}".to_owned(),
         None => format!(

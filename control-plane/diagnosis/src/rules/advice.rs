@@ -103,7 +103,9 @@ impl Member<'_> {
         let name = &self.object.key().name;
         problem.candidates.clear();
         let migrated = self.object.meta().labels.get(PRE_START_OF);
-        if let Some(service) = migrated.filter(|_| problem.cause == Cause::ContainerFailed) {
+        if let Some(service) = migrated
+            && problem.cause == Cause::ContainerFailed
+        {
             problem.summary = format!(
                 "The migration (pre_start) of service {service} has stopped a release. {}",
                 problem.summary
@@ -117,8 +119,8 @@ impl Member<'_> {
         }
         if matches!(problem.cause, Cause::ScaledToZero | Cause::Suspended) {
             problem.fix = format!("skiff compose start {name} {}", self.flags);
-        } else if let Some((line, current)) =
-            self.rollback().zip(self.record.current()).filter(|_| !problem.log.is_empty())
+        } else if let Some((line, current)) = self.rollback().zip(self.record.current())
+            && !problem.log.is_empty()
         {
             problem.summary += &format!(" It runs release {}.", current.version());
             let own = problem.fix.trim_end_matches('.');
@@ -188,8 +190,8 @@ impl Classifier<'_> {
             problem.candidates.clear();
         }
         // A restart changes nothing that a project's file sets.
-        if let Some(member) =
-            self.member(&key).filter(|_| problem.cause != Cause::StaleConfiguration)
+        if let Some(member) = self.member(&key)
+            && problem.cause != Cause::StaleConfiguration
         {
             member.complete(problem);
         }

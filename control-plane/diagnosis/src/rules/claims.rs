@@ -153,11 +153,11 @@ impl<'a> Classifier<'a> {
         let key = claim.key();
         let class = value.spec().storage_class_name();
         let wanted = value.spec().volume_name();
-        let mut related = Vec::from_iter(
-            self.state
-                .list(Kind::PersistentVolume, None)
-                .map(|one| (one, one.parse::<PersistentVolume>())),
-        );
+        let mut related: Vec<_> = self
+            .state
+            .list(Kind::PersistentVolume, None)
+            .map(|one| (one, one.parse::<PersistentVolume>()))
+            .collect();
         let is_own = |one: &Value| volume::claim_ref(one).as_ref() == Some(key);
         related.retain(|(_, one)| match wanted {
             _ if !json::annotation(one, volume::COPY_OF).is_empty() => false,
@@ -219,7 +219,7 @@ impl<'a> Classifier<'a> {
             return vec![released(object, &value, rebinding(object)).info_if(!is_awaited)];
         }
         self.checked(format!("No claim uses it. Its phase is {phase}."));
-        Vec::from_iter(self.conditions(object, &value))
+        self.conditions(object, &value).into_iter().collect()
     }
 }
 

@@ -61,8 +61,7 @@ impl Classifier<'_> {
     }
 
     pub(super) fn findings_about(&self, object: &Reference) -> Vec<Problem> {
-        let own = self.all_findings().get(object).into_iter().flatten();
-        own.cloned().map(Problem::from).collect()
+        self.all_findings().get(object).into_iter().flatten().cloned().map(Problem::from).collect()
     }
 
     /// The problems that a survey does not reach from its objects. The caller checks the permissions.
@@ -70,7 +69,7 @@ impl Classifier<'_> {
         let is_reached =
             |one: &Reference| ["Service", "PersistentVolumeClaim"].contains(&one.kind.as_str());
         let others = self.all_findings().keys().filter(|one| !is_reached(one));
-        let mut found = Vec::from_iter(others.flat_map(|one| self.findings_about(one)));
+        let mut found: Vec<_> = others.flat_map(|one| self.findings_about(one)).collect();
         found.extend(self.observed.panics.iter().map(|one| self.panic(one)));
         if self.viewer.is_admin() {
             found.extend(images::find(self.state).into_iter().map(Problem::from));
@@ -107,7 +106,8 @@ impl Classifier<'_> {
             self.unchecked(format!("the disk of server {name}, which did not answer"));
             return Vec::new();
         };
-        let mut found = Vec::from_iter(machines::disk(Reference::server(name), &health.disks));
+        let mut found: Vec<_> =
+            machines::disk(Reference::server(name), &health.disks).into_iter().collect();
         let node = self.state.get(&Key::cluster(Kind::Node, name)).and_then(Object::node);
         if !node.is_some_and(|view| view.ready) {
             found.extend(self.system(&Reference::server(name), &health));
@@ -158,7 +158,7 @@ impl Classifier<'_> {
         );
         let is_sound = findings.is_empty();
         findings.extend(health.iter().flat_map(|health| self.system(&key.into(), health)));
-        let mut found = Vec::from_iter(findings.into_iter().map(Problem::from));
+        let mut found: Vec<_> = findings.into_iter().map(Problem::from).collect();
         if is_sound && view.ready {
             self.check_docker(&key.name);
             self.checked("It is ready, and reports no fault of its network or disks.");

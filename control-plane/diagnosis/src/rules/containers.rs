@@ -71,9 +71,10 @@ impl Pod<'_> {
     pub(super) fn failing_container(&self) -> Option<Problem> {
         // A sidecar is stopped when its pod ends.
         let has_ended = self.object.pod()?.phase.is_terminal();
-        let all = Vec::from_iter(
-            self.containers().filter(|one| !has_ended || one.spec.restart_policy() != "Always"),
-        );
+        let all: Vec<_> = self
+            .containers()
+            .filter(|one| !has_ended || one.spec.restart_policy() != "Always")
+            .collect();
         let failure = all.iter().find_map(|one| one.cannot_start().or_else(|| one.exited()));
         failure
             .or_else(|| {
@@ -299,7 +300,10 @@ impl Container<'_> {
         let is_stuck = output.has_error()
             || output.has(Complaint::NoConnection)
             || output.has(Complaint::Login);
-        if let Some(error) = output.quote.first().filter(|_| is_stuck && cause.is_none()) {
+        if let Some(error) = output.quote.first()
+            && is_stuck
+            && cause.is_none()
+        {
             self.pod.rules.note_repeated_error(self.pod.source, error);
         }
         let found = [self.limited(), self.stale(), cause.or_else(|| self.broken_address())];

@@ -127,11 +127,10 @@ impl<'a> Classifier<'a> {
         if meta.finalizers.is_empty() || self.now < due {
             let conditions =
                 value.status().conditions().iter().filter(|one| one.status() == "True");
-            let advice = match is_in_time {
-                true => "Wait for its grace period to end.",
-                false => {
-                    "The deletion is overdue. For a pod, check Docker and the agent's log on its node."
-                }
+            let advice = if is_in_time {
+                "Wait for its grace period to end."
+            } else {
+                "The deletion is overdue. For a pod, check Docker and the agent's log on its node."
             };
             return Problem::new(Cause::Terminating, key, "", format!("{name} is being deleted."))
                 .seen_all(conditions.map(|one| one.message().to_owned()))

@@ -45,8 +45,8 @@ impl Classifier<'_> {
         let nodes = self
             .state
             .list(Kind::Node, None)
-            .filter(|one| one.node().is_some_and(|view| view.ready));
-        let nodes = nodes.map(|node| Inquiry::Node(Arc::clone(&node.key().name)));
+            .filter(|one| one.node().is_some_and(|view| view.ready))
+            .map(|node| Inquiry::Node(Arc::clone(&node.key().name)));
         let servers = self.observed.server_addresses.keys().cloned().map(Inquiry::Server);
         let all = nodes.chain(servers).chain([Inquiry::Denials]);
         self.wanted.borrow_mut().extend(all.map(|one| (one.id(), one)));
@@ -111,9 +111,10 @@ impl Classifier<'_> {
     }
 
     pub(super) fn test_port(&self, pod: &Object, port: u16) -> Option<PortTest> {
-        let contact = match self.purpose == Purpose::Question || self.came_through(Kind::Ingress) {
-            true => Contact::Connect,
-            false => Contact::Passive,
+        let contact = if self.purpose == Purpose::Question || self.came_through(Kind::Ingress) {
+            Contact::Connect
+        } else {
+            Contact::Passive
         };
         let Answer::Port(test) = self.ask_about(pod, Inquiry::Port(pod.clone(), port, contact))?
         else {

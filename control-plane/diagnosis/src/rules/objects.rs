@@ -83,11 +83,14 @@ impl Classifier<'_> {
         }
         let templates = self.templates(&key.namespace);
         let routes = [Kind::Service, Kind::Ingress].map(|kind| self.list(kind, &key.namespace));
-        let all = templates.iter().map(|one| &one.workload).chain(routes.into_iter().flatten());
-        let users = all.filter(|one| {
-            !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || may_contain(one, &key.name)
-        });
-        let mut found = Vec::from_iter(users.flat_map(|one| self.follow(one)));
+        let users = templates
+            .iter()
+            .map(|one| &one.workload)
+            .chain(routes.into_iter().flatten())
+            .filter(|one| {
+                !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || may_contain(one, &key.name)
+            });
+        let mut found: Vec<_> = users.flat_map(|one| self.follow(one)).collect();
         found.retain(|one| one.sources.contains(key));
         if found.is_empty() {
             self.checked("No workload, Service or Ingress of its namespace fails because of it.");
@@ -99,10 +102,10 @@ impl Classifier<'_> {
         const PARTS: [Kind; 4] =
             [Kind::Pod, Kind::Service, Kind::Ingress, Kind::PersistentVolumeClaim];
         let owned = self.state.owned_by(&object.meta().uid);
-        let parts = Vec::from_iter(
-            owned.filter(|one| WORKLOADS.contains(&one.kind()) || PARTS.contains(&one.kind())),
-        );
-        let mut found = Vec::from_iter(parts.iter().flat_map(|one| self.follow(one)));
+        let parts: Vec<_> = owned
+            .filter(|one| WORKLOADS.contains(&one.kind()) || PARTS.contains(&one.kind()))
+            .collect();
+        let mut found: Vec<_> = parts.iter().flat_map(|one| self.follow(one)).collect();
         found.retain(|one| one.is_alarming() || one.is_passing());
         if found.is_empty() {
             found.extend(self.conditions(object, value));
@@ -110,15 +113,16 @@ impl Classifier<'_> {
         if !found.is_empty() || self.purpose != Purpose::Question {
             return found;
         }
-        match parts.is_empty() && all_conditions(Pod::of(value).status()).next().is_none() {
-            true => self.unchecked(
+        if parts.is_empty() && all_conditions(Pod::of(value).status()).next().is_none() {
+            self.unchecked(
                 "whether it works; it reports no conditions, and Skiff has no checks for its kind"
                     .into(),
-            ),
-            false => self.checked(format!(
+            )
+        } else {
+            self.checked(format!(
                 "Its conditions and the {} object(s) that it owns report no failure.",
                 parts.len()
-            )),
+            ))
         }
         found
     }
@@ -194,8 +198,11 @@ impl Classifier<'_> {
     /// Checks the backends of all webhooks, or of one that is known to fail.
     pub(super) fn webhooks(&self, configuration: &Object, failing: Option<&str>) -> Vec<Problem> {
         let value = configuration.parse::<WebhookConfiguration>();
-        let hooks = value.webhooks().iter().enumerate();
-        let hooks = hooks.filter(|(_, hook)| failing.is_none_or(|name| hook.name() == name));
+        let hooks = value
+            .webhooks()
+            .iter()
+            .enumerate()
+            .filter(|(_, hook)| failing.is_none_or(|name| hook.name() == name));
         hooks
             .filter_map(|(index, hook)| self.webhook(configuration.key(), index, hook, failing))
             .collect()

@@ -127,7 +127,9 @@ impl Classifier<'_> {
         if !view.ready && !view.phase.is_terminal() && !is_ready(self.state, node) {
             return self.failed_node(object);
         }
-        if let Some(problem) = pod.missing_config().filter(|_| pod.waits_for_config()) {
+        if let Some(problem) = pod.missing_config()
+            && pod.waits_for_config()
+        {
             return pod.waiting_for(vec![problem]);
         }
         if let Some(problem) = pod.failing_container() {

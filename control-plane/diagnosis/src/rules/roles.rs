@@ -82,7 +82,8 @@ impl Classifier<'_> {
                     || one.namespace == account.namespace
                     || (one.name == account.name && &*one.name != "default")
             };
-            let other = accounts.iter().find(is_near).filter(|_| rule.is_some())?;
+            let other = accounts.iter().find(is_near)?;
+            rule?;
             return Some(format!(
                 "{title} is for {}, but the pod runs as {}.",
                 Reference::from(other),

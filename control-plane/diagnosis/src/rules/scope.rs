@@ -161,18 +161,22 @@ impl<'a> Scope<'a> {
     }
 
     pub(crate) fn purpose(&self) -> Purpose {
-        match self.quiet.len() + self.nodes > QUIET_MAX || self.pods.total > PODS_MAX {
-            true => Purpose::LargeSurvey,
-            false => Purpose::Survey,
+        if self.quiet.len() + self.nodes > QUIET_MAX || self.pods.total > PODS_MAX {
+            Purpose::LargeSurvey
+        } else {
+            Purpose::Survey
         }
     }
 
     /// The objects that a survey examines. Ingresses come first, so that their inquiries are never left out.
     pub(crate) fn roots(&self, purpose: Purpose) -> Vec<&'a Key> {
-        let quiet =
-            self.quiet.iter().map(|one| one.key()).filter(|_| purpose != Purpose::LargeSurvey);
-        let quiet = quiet.filter(|key| !self.required.contains(key));
-        let mut all = Vec::from_iter(self.required.iter().copied().chain(quiet));
+        let quiet = self
+            .quiet
+            .iter()
+            .map(|one| one.key())
+            .filter(|_| purpose != Purpose::LargeSurvey)
+            .filter(|key| !self.required.contains(key));
+        let mut all: Vec<_> = self.required.iter().copied().chain(quiet).collect();
         all.sort_by_key(|key| key.kind != Kind::Ingress);
         all
     }

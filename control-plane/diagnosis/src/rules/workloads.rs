@@ -60,7 +60,7 @@ impl Classifier<'_> {
             Kind::Job => return self.job(object, &value),
             Kind::CronJob => self.cron_job(object, CronJob::of(&value.0)),
             kind if counts(kind, &value)[0] == 0 => {
-                return Vec::from_iter(self.without_replicas(object, &value));
+                return self.without_replicas(object, &value).into_iter().collect::<Vec<_>>();
             }
             _ => self.replicas(object, &value),
         };
@@ -109,7 +109,7 @@ impl Classifier<'_> {
         let has_old = object.kind() == Kind::Deployment && value.status().replicas() > updated;
         let is_observed = value.status().observed_generation() >= object.meta().generation;
         let is_complete = ready >= wanted && updated >= wanted && is_observed && !has_old;
-        let pods = Vec::from_iter(owners::pods(self.state, object));
+        let pods: Vec<_> = owners::pods(self.state, object).collect();
         let is_live = |pod: &Object| {
             pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| !view.phase.is_terminal())
         };

@@ -202,7 +202,7 @@ fn a_pod_that_its_node_has_refused_is_not_told_to_use_less() {
     world.put(Kind::Pod, "p", json!({"spec": spec, "status": status}));
     let report = status::survey(world.context(), None);
     let causes = report.findings.iter().map(|entry| entry.finding.cause);
-    assert_eq!(Vec::from_iter(causes), [Cause::CannotStart]);
+    assert_eq!(causes.into_iter().collect::<Vec<_>>(), [Cause::CannotStart]);
 }
 
 #[test]
@@ -211,7 +211,6 @@ fn a_pod_without_a_workload_does_not_survive_its_machine() {
     let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i:1"}]});
     world.apply(Kind::Pod, "p", json!({"spec": spec}));
     let risks = crate::risks::assess(world.context(), None, &world.limits());
-    let mut losses = risks.losses.iter();
-    let loss = losses.find(|one| one.machine.as_deref() == Some("n1")).unwrap();
+    let loss = risks.losses.iter().find(|one| one.machine.as_deref() == Some("n1")).unwrap();
     assert_eq!(loss.downtime, crate::risks::Downtime::UntilRepaired);
 }

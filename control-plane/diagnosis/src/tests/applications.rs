@@ -20,7 +20,7 @@ fn service(name: &'static str, app: &str) -> Given {
 fn ingress(paths: &[(&str, &str)], tls: &[&str]) -> Given {
     let paths =
         paths.iter().map(|(path, to)| json!({"path": path, "backend": {"service": {"name": to}}}));
-    let rule = json!({"host": "a.test", "http": {"paths": Vec::from_iter(paths)}});
+    let rule = json!({"host": "a.test", "http": {"paths": paths.into_iter().collect::<Vec<_>>()}});
     (Kind::Ingress, "site", json!({"spec": {"rules": [rule], "tls": [{"hosts": tls}]}}))
 }
 
@@ -36,14 +36,13 @@ fn listed(world: &World) -> String {
     let traffic = |_: &_| Some(Traffic { requests: 3, errors: 1 });
     let found = applications::list(&world.viewer, None, &[], &traffic).items;
     let lines = found.iter().map(|one| {
-        let mut words = Vec::from_iter(
-            one.members.iter().map(|member| format!("{}/{}", member.kind, member.name)),
-        );
+        let mut words: Vec<_> =
+            one.members.iter().map(|member| format!("{}/{}", member.kind, member.name)).collect();
         words.extend(one.routes.iter().map(|route| route.url.clone()));
         words.extend(one.traffic.map(|traffic| traffic.requests.to_string()));
         format!("{} {}: {}", one.origin, one.name, words.join(" "))
     });
-    Vec::from_iter(lines).join("; ")
+    lines.into_iter().collect::<Vec<_>>().join("; ")
 }
 
 #[test]

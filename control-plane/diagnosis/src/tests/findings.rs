@@ -344,7 +344,7 @@ fn a_panic_is_a_finding() {
         };
         let found = find(vec![], &Observations { panics: vec![panic], ..Observations::default() });
         assert_eq!(
-            Vec::from_iter(found.iter().map(|one| (one.cause, one.severity))),
+            found.iter().map(|one| (one.cause, one.severity)).collect::<Vec<_>>(),
             [(Cause::ControllerFailing, severity)]
         );
         assert!(!format!("{found:?}").contains("private"));
@@ -372,8 +372,10 @@ fn failed_and_late_backups_are_findings() {
         let mut stored = Stored::get(&fork.state, "s").unwrap();
         stored.status.last_complete = Some(ago(minutes * 60));
         stored.status.last_run =
-            Some(Run { errors: Vec::from_iter(error.map(str::to_owned)), ..Run::default() });
-        fork.apply(Vec::from_iter(stored.save(&fork.state, &mut world.limits().stamper)));
+            Some(Run { errors: error.map(str::to_owned).into_iter().collect(), ..Run::default() });
+        fork.apply(
+            stored.save(&fork.state, &mut world.limits().stamper).into_iter().collect::<Vec<_>>(),
+        );
         let found = find(
             fork.state.objects().map(skiff_api::Object::to_value).collect(),
             &Observations::default(),
@@ -522,7 +524,11 @@ fn a_clock_is_wrong_if_it_differs_from_most_machines() {
         }
         let found = find_in(vec![], recording);
         assert!(found.iter().all(|one| one.cause == Cause::ClockSkew), "{name}");
-        assert_eq!(Vec::from_iter(found.iter().map(|one| &*one.object.name)), expected, "{name}");
+        assert_eq!(
+            found.iter().map(|one| &*one.object.name).collect::<Vec<_>>(),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -536,7 +542,7 @@ fn unfinished_updates_are_shown_but_are_no_problem() {
     let found = find_in(vec![], recording);
     let expected = [Cause::RebootRequired, Cause::PackageUnused, Cause::UpgradeUnconfirmed];
     assert_eq!(
-        Vec::from_iter(found.iter().map(|one| (one.cause, one.severity))),
+        found.iter().map(|one| (one.cause, one.severity)).collect::<Vec<_>>(),
         expected.map(|cause| (cause, Severity::Info))
     );
 }

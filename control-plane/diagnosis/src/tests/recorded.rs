@@ -31,8 +31,10 @@ fn compare_with_reader(world: &World, path: &Path) -> Result<(), String> {
     let whole = status::survey(world.context(), None);
     let reduced = status::survey_without_secrets(world.context(), None);
     let identities = |report: &Status| -> Vec<_> {
-        let all = report.findings.iter();
-        all.map(|entry| json!([entry.finding.cause, entry.finding.object, entry.root_cause]))
+        report
+            .findings
+            .iter()
+            .map(|entry| json!([entry.finding.cause, entry.finding.object, entry.root_cause]))
             .collect()
     };
     let is_reduced = json!(whole) != json!(reduced);
@@ -88,9 +90,12 @@ fn replay(path: &Path) -> Result<(), String> {
 #[test]
 fn each_recorded_state_gets_its_cause_and_fix_and_status_agrees() {
     let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("recorded")).unwrap();
-    let paths = Vec::from_iter(files.map(|entry| entry.unwrap().path()));
-    let wrong = Vec::from_iter(paths.iter().filter_map(|path| {
-        Some(format!("{}: {}", path.file_stem()?.display(), replay(path).err()?))
-    }));
+    let paths: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
+    let wrong: Vec<_> = paths
+        .iter()
+        .filter_map(|path| {
+            Some(format!("{}: {}", path.file_stem()?.display(), replay(path).err()?))
+        })
+        .collect();
     assert!(paths.len() > 100 && wrong.is_empty(), "{}", wrong.join("\n"));
 }

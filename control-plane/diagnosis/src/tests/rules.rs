@@ -23,9 +23,10 @@ fn answer(steps: Vec<Manifest>) -> String {
     let mut world = World::new();
     let (kind, name, _) = steps.last().cloned().unwrap();
     for (kind, name, content) in steps {
-        match kind == Kind::Service || content["status"].is_object() {
-            true => world.put(kind, name, content),
-            false => world.apply(kind, name, content),
+        if kind == Kind::Service || content["status"].is_object() {
+            world.put(kind, name, content)
+        } else {
+            world.apply(kind, name, content)
         }
     }
     world.wait(86_400);
@@ -37,7 +38,7 @@ fn answer(steps: Vec<Manifest>) -> String {
 
 fn check(rows: Vec<(&str, Vec<Manifest>, &str)>) {
     let answers = rows.into_iter().map(|(name, steps, expected)| (name, answer(steps), expected));
-    let wrong = Vec::from_iter(answers.filter(|(_, found, expected)| found != expected));
+    let wrong: Vec<_> = answers.filter(|(_, found, expected)| found != expected).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
@@ -214,7 +215,7 @@ fn a_large_survey_lists_a_failing_workload_and_says_what_it_skips() {
         world.put(Kind::Deployment, &name, workload(&name, 0, json!({})));
     }
     let status = crate::status::survey(world.context(), None);
-    let causes = Vec::from_iter(status.findings.iter().map(|one| one.finding.cause));
+    let causes: Vec<_> = status.findings.iter().map(|one| one.finding.cause).collect();
     assert_eq!(causes, [Cause::PodPending]);
     assert!(status.unchecked[0].contains("too many"));
 }

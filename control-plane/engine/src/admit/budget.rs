@@ -215,8 +215,7 @@ impl<'a> Budgets<'a> {
 
     /// The keys of the budgets that have reserved evictions.
     pub(crate) fn reserved(&self) -> impl Iterator<Item = &skiff_api::Key> {
-        let budgets = self.read.values().flatten();
-        let taken = budgets.filter(|budget| !budget.evicted.is_empty());
+        let taken = self.read.values().flatten().filter(|budget| !budget.evicted.is_empty());
         taken.map(|budget| budget.object.key())
     }
 

@@ -122,7 +122,7 @@ pub(crate) fn record(
         (Writer::Skiff, _) => written(stored),
         (Writer::Client(name), _) => {
             // A client may only set `managedFields` in an update of the main resource.
-            let brought = brought.filter(|_| old.is_some() && scope.part.is_none());
+            let brought = if old.is_some() && scope.part.is_none() { brought } else { None };
             updated(name, scope, (old, new), brought)
         }
         (Writer::Applier, Some(old)) => {

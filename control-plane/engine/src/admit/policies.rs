@@ -110,7 +110,9 @@ impl<'a> Context<'a> {
     /// The `AdmissionRequest`, with the objects in a policy's version.
     fn request(&self, version: &Resource, new: &Value) -> Value {
         let mut request = self.attempt.request(version, "", self.old, new);
-        if let Some(short) = request.get_mut("userInfo").filter(|_| self.user.is_object()) {
+        if let Some(short) = request.get_mut("userInfo")
+            && self.user.is_object()
+        {
             short.clone_from(&self.user);
         }
         request

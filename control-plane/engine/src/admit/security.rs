@@ -76,11 +76,10 @@ fn has_images_of(pod: &Value, before: &Object) -> bool {
 }
 
 fn images(pod: &Value) -> Vec<Option<&Value>> {
-    let lists =
-        ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"].into_iter();
-    let containers = lists.filter_map(|list| pod.pointer(list)?.as_array());
-    let containers = containers.flatten();
-    containers.map(|container| container.get("image")).collect()
+    let containers = ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"]
+        .into_iter()
+        .filter_map(|list| pod.pointer(list)?.as_array());
+    containers.flatten().map(|container| container.get("image")).collect()
 }
 
 /// The Pod Security warnings and audit message for an admitted create or update.

@@ -16,8 +16,7 @@ pub(super) fn defaults(kind: Kind, request: &Value) -> Vec<&'static str> {
         _ => &[],
     };
     let is_set = |name: &&str| request.get("spec").and_then(|spec| spec.get(name)).is_some();
-    let unset = groups.iter().filter(|group| !group.iter().any(is_set));
-    unset.copied().flatten().copied().collect()
+    groups.iter().filter(|group| !group.iter().any(is_set)).copied().flatten().copied().collect()
 }
 
 /// Runs `record` on the object without these fields of `spec`.

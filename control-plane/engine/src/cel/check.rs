@@ -183,7 +183,7 @@ impl<'a> Checker<'a> {
                 }
                 let global = target.and_then(|target| self.qualified(target, name));
                 let global = global.filter(|name| library::find(name).is_some());
-                let target = target.filter(|_| global.is_none());
+                let target = if global.is_none() { target } else { None };
                 let args = target
                     .into_iter()
                     .chain(args)

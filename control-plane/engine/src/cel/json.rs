@@ -25,8 +25,7 @@ impl Val<'_> {
             Self::Str(_) | Self::Duration(_) | Self::Timestamp(_) => library::to_text(self)?.into(),
             Self::Optional(Some(inner)) => inner.to_json(budget)?,
             list if list.is_list() => {
-                let items = list.items(budget)?.map(|item| item?.to_json(budget));
-                items.collect::<Result<_>>()?
+                list.items(budget)?.map(|item| item?.to_json(budget)).collect::<Result<_>>()?
             }
             map if map.is_map() => {
                 let mut fields = Map::new();

@@ -90,9 +90,9 @@ impl Type {
             }
             ("object", _) if each.is_object() => Self::map(Self::String, below(each)),
             ("object", _) => {
-                let fields =
-                    entries(schema, "/properties").map(|(name, one)| (name.to_owned(), below(one)));
-                let mut fields: BTreeMap<_, _> = fields.collect();
+                let mut fields: BTreeMap<_, _> = entries(schema, "/properties")
+                    .map(|(name, one)| (name.to_owned(), below(one)))
+                    .collect();
                 if is_resource {
                     let mut meta = match fields.remove("metadata") {
                         Some(Self::Object(declared)) => Arc::unwrap_or_clone(declared),

@@ -71,8 +71,7 @@ impl Pass {
 
     /// Removes and returns the writes of every key for which the predicate `chosen` accepts at least one write.
     fn take_writes_by_key(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
-        let pairs = self.write_keys.iter().zip(&self.writes);
-        let keys = pairs.filter(|(_, write)| chosen(write));
+        let keys = self.write_keys.iter().zip(&self.writes).filter(|(_, write)| chosen(write));
         let mut taken: BTreeMap<_, _> = keys.map(|(key, _)| (key.clone(), Vec::new())).collect();
         let writes = take(&mut self.writes);
         for (key, write) in take(&mut self.write_keys).into_iter().zip(writes) {
@@ -117,8 +116,12 @@ impl Pass {
         self.requeues.push((key.clone(), REFUSED_RETRY_DELAY));
         let note = |about| warning(about, "controller-manager", "FailedCreate", &message);
         let fault = Fault::Refused(code);
-        let notes = state.get(key).map(note).into_iter();
-        notes.map(|note| event::record_coded(state, &note, Some(&fault), stamper)).collect()
+        state
+            .get(key)
+            .map(note)
+            .into_iter()
+            .map(|note| event::record_coded(state, &note, Some(&fault), stamper))
+            .collect()
     }
 
     /// The keys to requeue because one of their writes was refused or has an unknown outcome.
@@ -126,8 +129,7 @@ impl Pass {
     pub fn refused(self, outcomes: &[Outcome]) -> Vec<Key> {
         let refused =
             |(index, _): &(usize, Key)| !matches!(outcomes.get(*index), Some(Outcome::Done(_)));
-        let keys = self.write_keys.into_iter().enumerate().filter(refused);
-        keys.map(|(_, key)| key).collect()
+        self.write_keys.into_iter().enumerate().filter(refused).map(|(_, key)| key).collect()
     }
 }
 

@@ -219,9 +219,12 @@ impl World {
 
     /// The messages of the Events with this reason, in the order they were written.
     pub(crate) fn event_messages(&self, reason: &str) -> Vec<String> {
-        let events = self.state.list(Kind::Event, None).cloned();
-        let mut events: Vec<Object> =
-            events.filter(|event| event.to_value()["reason"] == reason).collect();
+        let mut events: Vec<Object> = self
+            .state
+            .list(Kind::Event, None)
+            .filter(|event| event.to_value()["reason"] == reason)
+            .cloned()
+            .collect();
         events.sort_by_key(Object::revision);
         events
             .iter()

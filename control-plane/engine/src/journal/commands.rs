@@ -114,9 +114,11 @@ impl Past<'_> {
                 let is_close = one.began.since(entry.at) <= PAUSE_MAX;
                 !author.session.is_empty() || one.helm.includes(record.as_ref()).unwrap_or(is_close)
             };
-            let index =
-                open.get(&author).copied().filter(|index| all.get(*index).is_some_and(continues));
-            let index = index.unwrap_or(all.len());
+            let index = open
+                .get(&author)
+                .copied()
+                .filter(|index| all.get(*index).is_some_and(continues))
+                .unwrap_or(all.len());
             if index == all.len() && index < COMMANDS_MAX {
                 open.insert(author.clone(), index);
                 all.push(Recorded {

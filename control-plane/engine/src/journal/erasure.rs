@@ -105,7 +105,7 @@ impl Erasure {
     /// # Errors
     /// The list is damaged.
     pub fn record(&self, state: &State, stamper: &mut Stamper) -> Result<Option<Write>, Status> {
-        let mut all = Vec::from_iter(Erasures::of(state)?.0.into_values().flatten());
+        let mut all: Vec<_> = Erasures::of(state)?.0.into_values().flatten().collect();
         if all.contains(self) {
             return Ok(None);
         }

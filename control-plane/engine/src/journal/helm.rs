@@ -117,7 +117,7 @@ fn advice(state: &State, created: &Object, edits: &[Edit]) -> HelmAdvice {
     let release = label(created, "name");
     let namespace = &created.key().namespace;
     let is_of_release = |one: &&Object| is_record(one.key()) && label(one, "name") == release;
-    let kept = Vec::from_iter(state.list(created.kind(), Some(namespace)).filter(is_of_release));
+    let kept: Vec<_> = state.list(created.kind(), Some(namespace)).filter(is_of_release).collect();
     if kept.is_empty() {
         return HelmAdvice::Uninstalled;
     }

@@ -61,9 +61,10 @@ impl<'a> Later<'a> {
         let Some(Edit { author, revision, .. }) = edit else {
             return "a controller".to_owned();
         };
-        match *author.user == *self.viewer.user || self.viewer.may("get", self.key, "history") {
-            true => format!("{} with {} (revision {revision})", author.user, author.program),
-            false => "another user".to_owned(),
+        if *author.user == *self.viewer.user || self.viewer.may("get", self.key, "history") {
+            format!("{} with {} (revision {revision})", author.user, author.program)
+        } else {
+            "another user".to_owned()
         }
     }
 
@@ -75,9 +76,10 @@ impl<'a> Later<'a> {
             && versions.iter().all(is_running)
             && let Some(autoscaler) = self.autoscaler()
         {
-            return Some(match self.viewer.may_get(autoscaler) {
-                true => Reference::from(autoscaler).to_string(),
-                false => "its autoscaler".to_owned(),
+            return Some(if self.viewer.may_get(autoscaler) {
+                Reference::from(autoscaler).to_string()
+            } else {
+                "its autoscaler".to_owned()
             });
         }
         (field == ROLLOUT_NUMBER || self.editor_of(field).is_none())

@@ -71,7 +71,9 @@ impl Past<'_> {
             }
             (Some(then), Some(now)) => {
                 self.restore_fields(then, now, &mut inverse)?;
-                owners.extend(deletes_claims_when_scaled(now).then(|| now.clone()));
+                if deletes_claims_when_scaled(now) {
+                    owners.push(now.clone());
+                }
             }
         }
         let keys = std::slice::from_ref(key);
@@ -92,7 +94,7 @@ impl Past<'_> {
             let why = "the object has changed too often since; replace it with the output of `skiff get --at`";
             return Err(Status::failure(Reason::RequestEntityTooLarge, why));
         }
-        let edits = Vec::from_iter(&edits);
+        let edits: Vec<_> = edits.iter().collect();
         let later = Later::new(self.viewer, key, &edits);
         let wanted = then.to_value();
         let current = now.to_value();

@@ -36,13 +36,21 @@ pub(super) fn is_provisioned(edit: &Edit) -> bool {
 
 /// Orders steps so that each finds what it needs, and is not judged by rules that the undo itself brings back.
 pub(super) fn sort(steps: &mut [(Key, UndoWrite)]) {
-    let owners = BTreeMap::from_iter(steps.iter().filter_map(|(_, step)| match step {
-        UndoWrite::Create(value) => Some((
-            value.metadata().uid().to_owned(),
-            value.metadata().owner_references().first().map_or("", |owner| owner.uid()).to_owned(),
-        )),
-        UndoWrite::Update(_) | UndoWrite::Delete => None,
-    }));
+    let owners: BTreeMap<_, _> = steps
+        .iter()
+        .filter_map(|(_, step)| match step {
+            UndoWrite::Create(value) => Some((
+                value.metadata().uid().to_owned(),
+                value
+                    .metadata()
+                    .owner_references()
+                    .first()
+                    .map_or("", |owner| owner.uid())
+                    .to_owned(),
+            )),
+            UndoWrite::Update(_) | UndoWrite::Delete => None,
+        })
+        .collect();
     steps.sort_by_cached_key(|(key, step)| {
         let UndoWrite::Create(value) = step else {
             return (if matches!(step, UndoWrite::Delete) { 0 } else { 3 }, 0, false);
@@ -128,22 +136,29 @@ fn without_identity(state: &State, key: &Key, last: &Value) -> Value {
     if !key.kind.is_custom() {
         map(&mut value).remove("status");
     }
-    let owners = Vec::from_iter(last.metadata().owner_references().iter().filter_map(|owner| {
-        let group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
-        let kind = state
-            .kinds()
-            .find(|kind| kind.info().name == owner.kind() && kind.info().group == group)?;
-        let found = state.get(&Key::new(kind, &key.namespace, owner.name()))?;
-        let mut owner = owner.clone();
-        owner.set_uid(found.meta().uid.as_str());
-        Some(owner)
-    }));
+    let owners: Vec<_> = last
+        .metadata()
+        .owner_references()
+        .iter()
+        .filter_map(|owner| {
+            let group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
+            let kind = state
+                .kinds()
+                .find(|kind| kind.info().name == owner.kind() && kind.info().group == group)?;
+            let found = state.get(&Key::new(kind, &key.namespace, owner.name()))?;
+            let mut owner = owner.clone();
+            owner.set_uid(found.meta().uid.as_str());
+            Some(owner)
+        })
+        .collect();
     let meta = entry(&mut value, "metadata");
     meta.retain(|name, _| {
         !crate::kinds::metadata::SERVER_OWNED.contains(&name.as_str())
             && !["resourceVersion", "ownerReferences"].contains(&name.as_str())
     });
-    meta.extend((!owners.is_empty()).then(|| ("ownerReferences".to_owned(), owners.into())));
+    if !owners.is_empty() {
+        meta.insert("ownerReferences".to_owned(), owners.into());
+    }
     value
 }
 
@@ -162,11 +177,10 @@ fn kept_data<'a>(state: &'a State, key: &Key, claim: &PersistentVolumeClaim) -> 
         .filter(|one| one.meta().deletion.is_none() && may_contain(one, name));
     let own = volumes.filter(|one| {
         let value = one.to_value();
-        match inventory::Role::of(&value) == inventory::Role::Deleted {
-            true => {
-                annotation(&value, COPY_OF).split_once('/') == Some((&key.namespace, &key.name))
-            }
-            false => &*one.key().name == name && volume::claim_ref(&value).as_ref() == Some(key),
+        if inventory::Role::of(&value) == inventory::Role::Deleted {
+            annotation(&value, COPY_OF).split_once('/') == Some((&key.namespace, &key.name))
+        } else {
+            &*one.key().name == name && volume::claim_ref(&value).as_ref() == Some(key)
         }
     });
     own.max_by_key(|one| {
@@ -184,7 +198,7 @@ pub(super) fn is_in_trash(state: &State, step: &UndoWrite) -> bool {
     let UndoWrite::Create(value) = step else {
         return false;
     };
-    let data = inventory::data_name(value).filter(|_| value.kind() == "PersistentVolume");
+    let data = if value.kind() == "PersistentVolume" { inventory::data_name(value) } else { None };
     data.is_some_and(|data| {
         state
             .list(Kind::PersistentVolume, None)
@@ -202,13 +216,12 @@ pub(super) fn claims_of_set<'a>(
     } else {
         Workload(Value::Null)
     };
-    let prefixes = Vec::from_iter(
-        value
-            .spec()
-            .volume_claim_templates()
-            .iter()
-            .map(|one| format!("{}-{}", json::name(one), set.key().name)),
-    );
+    let prefixes: Vec<_> = value
+        .spec()
+        .volume_claim_templates()
+        .iter()
+        .map(|one| format!("{}-{}", json::name(one), set.key().name))
+        .collect();
     let claims = state.list(Kind::PersistentVolumeClaim, Some(&set.key().namespace));
     claims.filter(move |claim| {
         claim.key().name.rsplit_once('-').is_some_and(|(start, ordinal)| {
@@ -227,7 +240,7 @@ pub fn reattach_data(
     last: &PersistentVolumeClaim,
     stamper: &mut Stamper,
 ) -> Result<bool, Status> {
-    let found = fork.state.get(key).filter(|_| key.kind == Kind::PersistentVolumeClaim);
+    let found = if key.kind == Kind::PersistentVolumeClaim { fork.state.get(key) } else { None };
     let Some((claim, kept)) =
         found.and_then(|claim| Some((claim, kept_data(&fork.state, key, last)?)))
     else {

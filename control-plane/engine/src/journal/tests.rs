@@ -119,7 +119,7 @@ fn shown(result: Result<Inverse, Status>) -> String {
     };
     match result {
         Ok(inverse) => {
-            Vec::from_iter(inverse.steps.iter().map(step).chain(inverse.notes)).join("; ")
+            inverse.steps.iter().map(step).chain(inverse.notes).collect::<Vec<_>>().join("; ")
         }
         Err(status) => status.message,
     }
@@ -231,7 +231,7 @@ fn an_erased_version_is_never_taken_for_an_absent_object() {
         assert_eq!(journal.return_to(1), "update 1 a");
         let history = journal.read("admin", |past| past.history(&[web()], 9, true));
         assert_eq!(
-            Vec::from_iter(history.iter().map(|one| one.action)),
+            history.iter().map(|one| one.action).collect::<Vec<_>>(),
             [Verb::Update, Verb::Update, Verb::Create]
         );
         assert_eq!(history[0].fields[0].before, "(erased)");

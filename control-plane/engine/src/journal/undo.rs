@@ -86,7 +86,9 @@ impl Past<'_> {
             return Err(refuse(Reason::Expired, erased(&edit.key)));
         }
         let mut inverse = self.reverse_all(command, &edits)?;
-        inverse.notes.extend(command.may_be_cut.then(|| CUT.to_owned()));
+        if command.may_be_cut {
+            inverse.notes.push(CUT.to_owned());
+        }
         self.complete(inverse, &keys, refuse)
     }
 
@@ -95,7 +97,7 @@ impl Past<'_> {
         let mut inverse = Inverse::default();
         let mut deleted = Vec::new();
         for key in keys.iter().rev() {
-            let of_key = Vec::from_iter(edits.iter().filter(|edit| edit.key == *key));
+            let of_key: Vec<_> = edits.iter().filter(|edit| edit.key == *key).collect();
             let is_own = |edit: &Edit| command.writes.contains_key(&edit.revision);
             // A create also charges a quota, and a restored claim takes over a volume. Controllers reverse both.
             let is_side_effect = |edit: &&Edit| {
@@ -140,7 +142,7 @@ impl Past<'_> {
             return Ok(inverse);
         }
         inverse.conflicts.truncate(CONFLICTS_MAX);
-        let lines = Vec::from_iter(inverse.conflicts.iter().map(|one| one.message.as_str()));
+        let lines: Vec<_> = inverse.conflicts.iter().map(|one| one.message.as_str()).collect();
         let mut status =
             refuse(Reason::Conflict, format!("{}. Nothing was changed", lines.join("; ")));
         status.details.get_or_insert_default().causes = inverse.conflicts;
@@ -165,7 +167,7 @@ impl Past<'_> {
                 one.key().namespace.clone()
             }
         };
-        let namespaces = BTreeSet::from_iter(deleted.iter().map(scope));
+        let namespaces: BTreeSet<_> = deleted.iter().map(scope).collect();
         let is_wanted = |entry: &Entry<'_>| {
             namespaces.contains("")
                 || entry.namespace.is_empty()
@@ -175,7 +177,7 @@ impl Past<'_> {
         for key in lost.iter().filter(|key| self.viewer.state.get(key).is_none()) {
             inverse.note(format!("Not restored: {}.", erased(key)));
         }
-        let mut seen = BTreeSet::from_iter(own.iter().cloned());
+        let mut seen: BTreeSet<_> = own.iter().cloned().collect();
         let mut next = deleted.to_vec();
         while let Some(owner) = next.pop() {
             let is_in_scope = |one: &&Object| {
@@ -275,12 +277,13 @@ impl Inverse {
     }
 
     pub(super) fn create(&mut self, last: &Object, value: Value) {
-        match recreate::is_finished_job(last) {
-            true => self.note(format!(
+        if recreate::is_finished_job(last) {
+            self.note(format!(
                 "{} had finished, and is not run again.",
                 Reference::from(last.key())
-            )),
-            false => self.steps.push((last.key().clone(), UndoWrite::Create(value))),
+            ))
+        } else {
+            self.steps.push((last.key().clone(), UndoWrite::Create(value)))
         }
     }
 
@@ -393,7 +396,7 @@ impl Inverse {
         let found = deleted.filter_map(|(key, _)| {
             Some((key.clone(), contents(state, state.get(key)?).into_iter().find(is_added)?.key()))
         });
-        for (key, added) in BTreeMap::from_iter(found) {
+        for (key, added) in found.into_iter().collect::<BTreeMap<_, _>>() {
             let what = if past.viewer.may_get(added) {
                 Reference::from(added).to_string()
             } else {

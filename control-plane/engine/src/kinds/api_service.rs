@@ -104,7 +104,6 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "a table")]
     fn invalid_api_services_are_refused() {
         for (name, changed, words) in [
             ("v1.a.test", json!({}), ""),

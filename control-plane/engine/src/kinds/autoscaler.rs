@@ -190,8 +190,8 @@ fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
         ("Utilization", "averageUtilization"),
         ("Value", "value"),
     ];
-    let allowed = fields.iter().filter(|(kind, _)| types.contains(kind));
-    let allowed: Vec<_> = allowed.map(|(_, field)| *field).collect();
+    let allowed: Vec<_> =
+        fields.iter().filter(|(kind, _)| types.contains(kind)).map(|(_, field)| *field).collect();
     let mut given = target.entries().filter(|(name, _)| *name != "type");
     match (given.next(), given.next()) {
         (Some((name, _)), None) if allowed.contains(&name) => positive(&target.field(name), errors),

@@ -36,11 +36,14 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
 
 /// The load balancer's addresses, formatted for `kubectl get`.
 pub(super) fn addresses(status: &LoadBalancerStatus) -> String {
-    let all = status.ingress().iter();
-    let all = all.map(|one| match one.ip() {
-        "" => one.hostname(),
-        ip => ip,
-    });
-    let all: BTreeSet<&str> = all.filter(|entry| !entry.is_empty()).collect();
+    let all: BTreeSet<&str> = status
+        .ingress()
+        .iter()
+        .map(|one| match one.ip() {
+            "" => one.hostname(),
+            ip => ip,
+        })
+        .filter(|entry| !entry.is_empty())
+        .collect();
     all.into_iter().collect::<Vec<_>>().join(",")
 }

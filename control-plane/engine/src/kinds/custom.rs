@@ -21,8 +21,7 @@ pub(super) static RULES: Rules = Rules { counts_generations: true, ..PLAIN };
 
 /// The column headings of a custom resource version. As in Kubernetes, a version without printer columns shows `Age`.
 pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
-    let own = version.additional_printer_columns.iter();
-    let own = own.map(|column| Heading {
+    let own = version.additional_printer_columns.iter().map(|column| Heading {
         name: &column.name,
         of: &column.of,
         format: &column.format,
@@ -36,8 +35,7 @@ pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
 
 /// An object's table row, matching [`headings`].
 pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value> {
-    let own = version.additional_printer_columns.iter();
-    let own = own.map(|column| {
+    let own = version.additional_printer_columns.iter().map(|column| {
         let path = Path::parse_untrusted(&column.json_path).ok();
         let Some(found) = path.and_then(|path| path.find(object).first().copied()) else {
             return Value::Null;
@@ -111,7 +109,10 @@ impl<'a> OldItems<'a> {
     }
 
     fn find(&self, new: &At<'_, '_>) -> Option<&'a Value> {
-        let new = new.value().filter(|_| !self.items.is_empty())?;
+        let new = new.value()?;
+        if self.items.is_empty() {
+            return None;
+        }
         self.items.get(&Self::key(self.keys, new)?).copied()
     }
 }
@@ -223,8 +224,7 @@ impl Check<'_> {
             self.value(schema, at, &mut found);
             found.is_empty()
         };
-        let all_of = all("allOf").into_iter().flatten();
-        all_of.for_each(|schema| self.value(schema, at, errors));
+        all("allOf").into_iter().flatten().for_each(|schema| self.value(schema, at, errors));
         if all("anyOf").is_some_and(|any| !any.iter().any(fits)) {
             let why = format!("{at} in body must validate at least one schema (anyOf)");
             errors.invalid(at, &why);
@@ -455,9 +455,11 @@ mod tests {
             validate(&of, None, &At::root(&value), &mut errors);
             let found = errors.into_result(Kind::Pod, "w").err();
             let causes = found.and_then(|status| status.details).map(|details| details.causes);
-            let said = causes.unwrap_or_default().into_iter();
-            let said: Vec<String> =
-                said.map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+            let said: Vec<String> = causes
+                .unwrap_or_default()
+                .into_iter()
+                .map(|cause| format!("{}: {}", cause.field, cause.message))
+                .collect();
             assert_eq!(said.join("; "), expected, "{spec}");
         }
     }

@@ -90,8 +90,8 @@ fn accepted(definition: &Value) -> (Value, Value) {
     let was_stored = |name: &Value| before.contains(name);
     let stored = items(definition, "/spec/versions")
         .iter()
-        .filter(|version| at(version, "/storage") == true || was_stored(at(version, "/name")));
-    let stored = stored.map(|version| at(version, "/name").clone());
+        .filter(|version| at(version, "/storage") == true || was_stored(at(version, "/name")))
+        .map(|version| at(version, "/name").clone());
     (at(definition, "/spec/names").clone(), stored.collect())
 }
 
@@ -312,8 +312,9 @@ fn validate_among(state: &State, old: Option<&Object>, new: &At<'_, '_>, errors:
     }
     let own = new.field("metadata").field("name").text();
     let others = state.list(Kind::CustomResourceDefinition, None);
-    let others = others.filter(|other| &*other.key().name != own);
-    let others = others.filter_map(|other| other.definition().map(|other: &Definition| other.kind));
+    let others = others
+        .filter(|other| &*other.key().name != own)
+        .filter_map(|other| other.definition().map(|other: &Definition| other.kind));
     for other in Kind::all().chain(others).map(Kind::info) {
         if other.group != group.text() {
             continue;

@@ -135,8 +135,7 @@ fn slice_ports(ports: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn ports(slice: &EndpointSlice) -> String {
-    let ports = slice.ports().iter();
-    let ports = ports.map(|port| match port.get("port").and_then(Value::as_i64) {
+    let ports = slice.ports().iter().map(|port| match port.get("port").and_then(Value::as_i64) {
         Some(number) => number.to_string(),
         None if !port.name().is_empty() => port.name().to_owned(),
         None => "*".to_owned(),
@@ -145,8 +144,11 @@ fn ports(slice: &EndpointSlice) -> String {
 }
 
 fn addresses(slice: &EndpointSlice) -> String {
-    let endpoints = slice.endpoints().iter();
-    let addresses = endpoints.flat_map(|one| items(one, "/addresses"));
-    let addresses = addresses.filter_map(Value::as_str).map(str::to_owned);
+    let addresses = slice
+        .endpoints()
+        .iter()
+        .flat_map(|one| items(one, "/addresses"))
+        .filter_map(Value::as_str)
+        .map(str::to_owned);
     some_of(addresses.collect(), "<unset>")
 }

@@ -140,7 +140,7 @@ fn source(event: &Event) -> String {
         "" => ["/reportingComponent", "/reportingInstance"],
         _ => ["/source/component", "/source/host"],
     };
-    let parts = parts.map(|part| text(event, part));
-    let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    let parts: Vec<&str> =
+        parts.map(|part| text(event, part)).into_iter().filter(|part| !part.is_empty()).collect();
     parts.join(", ")
 }

@@ -94,7 +94,9 @@ pub(super) fn request_inputs(has_params: bool) -> Vec<(&'static str, Type)> {
         ("authorizer", Type::Opaque("Authorizer")),
         ("authorizer.requestResource", Type::Opaque("ResourceCheck")),
     ];
-    inputs.extend(has_params.then_some(("params", Type::Dyn)));
+    if has_params {
+        inputs.push(("params", Type::Dyn));
+    }
     inputs
 }
 

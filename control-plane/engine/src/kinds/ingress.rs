@@ -182,8 +182,12 @@ fn service_backend(at: &At<'_, '_>, service: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn hosts(ingress: &Ingress) -> String {
-    let hosts = ingress.spec().rules().iter();
-    let hosts = hosts.map(|rule| rule.host());
-    let hosts = hosts.filter(|host| !host.is_empty()).map(str::to_owned);
+    let hosts = ingress
+        .spec()
+        .rules()
+        .iter()
+        .map(|rule| rule.host())
+        .filter(|host| !host.is_empty())
+        .map(str::to_owned);
     some_of(hosts.collect(), "*")
 }

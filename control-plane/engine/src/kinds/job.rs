@@ -43,7 +43,10 @@ pub(crate) fn status(job: &Value) -> String {
     let words = ["Complete", "Failed", "Suspended", QUEUED, "FailureTarget", "SuccessCriteriaMet"];
     let holds = |word: &&str| job.is(word);
     let word = words.into_iter().find(holds).unwrap_or("Running");
-    let Some(wait) = Wait::of(job).filter(|_| word == QUEUED) else {
+    if word != QUEUED {
+        return word.to_owned();
+    }
+    let Some(wait) = Wait::of(job) else {
         return word.to_owned();
     };
     let place = queue::place(job).map_or_else(String::new, |place| format!("#{place} "));
@@ -178,10 +181,14 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let spec = new.field("spec");
     let is_elastic = spec.field("completionMode").text() == "Indexed"
         && spec.field("completions").int() == spec.field("parallelism").int();
-    fixed.extend((!is_elastic).then_some("completions"));
+    if !is_elastic {
+        fixed.push("completions");
+    }
     let is_held = old.field("spec").field("suspend").is_true()
         && old.field("status").field("active").int().unwrap_or(0) == 0;
-    fixed.extend((!is_held).then_some("template"));
+    if !is_held {
+        fixed.push("template");
+    }
     workload::immutable(old, new, &fixed, errors);
     let template = spec.field("template");
     if is_held && fixed_part(&old.field("spec").field("template")) != fixed_part(&template) {

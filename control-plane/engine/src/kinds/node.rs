@@ -137,14 +137,18 @@ fn roles(node: &Value) -> String {
             Some(role) => Some(role.to_owned()),
             None => (key == "kubernetes.io/role").then(|| value.as_str().unwrap_or("").to_owned()),
         };
-    let roles = node.metadata().labels().entries().filter_map(role);
-    let roles: BTreeSet<String> = roles.filter(|role| !role.is_empty()).collect();
+    let roles: BTreeSet<String> = node
+        .metadata()
+        .labels()
+        .entries()
+        .filter_map(role)
+        .filter(|role| !role.is_empty())
+        .collect();
     roles.into_iter().collect::<Vec<_>>().join(",")
 }
 
 fn address<'a>(node: &'a Node, of: &str) -> &'a str {
-    let mut all = node.status().addresses().iter();
-    let found = all.find(|address| address.type_() == of);
+    let found = node.status().addresses().iter().find(|address| address.type_() == of);
     or_none(found.map_or("", |address| address.address()))
 }
 

@@ -28,7 +28,9 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn each(object: &Value, field: &str) -> Value {
-    let containers = items(object, "/template/spec/containers").iter();
-    let texts: Vec<&str> = containers.map(|container| text(container, field)).collect();
+    let texts: Vec<&str> = items(object, "/template/spec/containers")
+        .iter()
+        .map(|container| text(container, field))
+        .collect();
     texts.join(",").into()
 }

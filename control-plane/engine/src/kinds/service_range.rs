@@ -17,6 +17,5 @@ const RANGES: Column = Column::text("CIDRs", |object, _| {
 
 const PARENT: Column = Column::text("ParentRef", |object, _| {
     let parts = ["resource", "namespace", "name"];
-    let parts = parts.map(|part| text(object, &format!("/spec/parentRef/{part}")));
-    parts.join("/").into()
+    parts.map(|part| text(object, &format!("/spec/parentRef/{part}"))).join("/").into()
 });

@@ -58,7 +58,7 @@ fn misplaced(key: &str, on: Kind) -> Option<String> {
         Kind::Pod => "Pod or its template",
         kind => kind.info().name,
     };
-    let kinds = Vec::from_iter(setting.kinds().iter().map(name)).join(", ");
+    let kinds = setting.kinds().iter().map(name).collect::<Vec<_>>().join(", ");
     (!setting.kinds().contains(&on)).then(|| format!("takes effect only on these kinds: {kinds}"))
 }
 
@@ -166,7 +166,7 @@ mod tests {
             "spec.jobTemplate.spec.template.metadata.annotations[skiff.io/fenced]",
             "spec.jobTemplate.spec.template.spec.volumes[0].ephemeral.volumeClaimTemplate.metadata.annotations[skiff.io/copies]",
         ];
-        assert_eq!(Vec::from_iter(fields), expected);
+        assert_eq!(fields.into_iter().collect::<Vec<_>>(), expected);
     }
 
     #[test]

@@ -6,8 +6,7 @@ use skiff_api::{Kind, Millis};
 use super::rules;
 
 fn cells(kind: Kind, object: &Value, now: Millis) -> Vec<Value> {
-    let columns = rules(kind).columns.iter();
-    columns.map(|column| column.cell(object, now)).collect()
+    rules(kind).columns.iter().map(|column| column.cell(object, now)).collect()
 }
 
 fn now() -> Millis {
@@ -17,8 +16,7 @@ fn now() -> Millis {
 /// The cells of a pod's table row between the NAME and AGE columns.
 fn pod_row(pod: &Value) -> String {
     let cells = cells(Kind::Pod, pod, now());
-    let middle = cells[1..4].iter().map(|cell| cell.as_str().unwrap());
-    middle.collect::<Vec<_>>().join(" | ")
+    cells[1..4].iter().map(|cell| cell.as_str().unwrap()).collect::<Vec<_>>().join(" | ")
 }
 
 fn running(restarts: i64) -> Value {
@@ -77,7 +75,6 @@ fn sidecar_of(pod: Value, started: bool) -> Value {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn the_pod_row_shows_its_status() {
     let deleted = |pod| with(pod, "metadata.deletionTimestamp", json!("2026-11-22T17:40:30Z"));
     let ready = json!([{"type": "Ready", "status": "True"}]);
@@ -261,8 +258,8 @@ fn other_kinds_print_as_recorded() {
 /// The cells of an object's table row, except NAME and AGE.
 fn row(kind: Kind, object: &Value) -> String {
     let cells = cells(kind, object, now());
-    let texts = cells.iter().skip(1).map(|cell| cell.as_str().unwrap());
-    let texts = texts.filter(|text| *text != "<unknown>");
+    let texts =
+        cells.iter().skip(1).map(|cell| cell.as_str().unwrap()).filter(|text| *text != "<unknown>");
     texts.collect::<Vec<_>>().join(" | ")
 }
 

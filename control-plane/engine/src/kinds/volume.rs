@@ -118,8 +118,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let policy = spec.field("persistentVolumeReclaimPolicy");
     errors.one_of(&policy, &["Delete", "Recycle", "Retain"]);
     let is_managed = object.value().and_then(crate::policy::volume::managed_location).is_some();
-    let sources = SOURCES.into_iter().chain(UNSUPPORTED_SOURCES);
-    let mut sources = sources.filter(|name| spec.field(name).exists());
+    let mut sources =
+        SOURCES.into_iter().chain(UNSUPPORTED_SOURCES).filter(|name| spec.field(name).exists());
     match sources.next() {
         None => errors
             .required(&spec, "must specify a supported volume type: csi, hostPath, local or nfs"),

@@ -31,8 +31,14 @@ pub(super) const SELECTOR: Column =
         .wide();
 
 pub(super) fn each(object: &Workload, field: &str) -> String {
-    let containers = object.spec().template().spec().containers().iter();
-    let texts: Vec<&str> = containers.map(|container| text(container, field)).collect();
+    let texts: Vec<&str> = object
+        .spec()
+        .template()
+        .spec()
+        .containers()
+        .iter()
+        .map(|container| text(container, field))
+        .collect();
     texts.join(",")
 }
 

@@ -22,8 +22,7 @@ pub struct Condition<'a> {
 
 /// Finds the condition of type `kind` in the status of an object of any kind.
 pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Entry> {
-    let mut conditions = PodStatus::of(status).conditions().iter();
-    conditions.find(|condition| condition.type_() == kind)
+    PodStatus::of(status).conditions().iter().find(|condition| condition.type_() == kind)
 }
 
 /// Sets a condition. `lastTransitionTime` is updated only if the condition's `status` changes. Other existing fields
@@ -57,15 +56,19 @@ pub(crate) fn set_observed(
     now: Millis,
 ) {
     set(status, condition, now);
-    if let Some(entry) = find_mut(status, condition.kind).filter(|_| generation > 0) {
+    if let Some(entry) = find_mut(status, condition.kind)
+        && generation > 0
+    {
         entry.set_observed_generation(generation);
     }
 }
 
 /// Like [`find`], but returns a mutable reference.
 pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut Entry> {
-    let mut conditions = PodStatus::of_mut(status).conditions_mut().iter_mut();
-    conditions.find(|condition| condition.type_() == kind)
+    PodStatus::of_mut(status)
+        .conditions_mut()
+        .iter_mut()
+        .find(|condition| condition.type_() == kind)
 }
 
 /// Removes the condition of type `kind`.

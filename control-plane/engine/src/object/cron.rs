@@ -95,7 +95,7 @@ impl Field {
         if ranges.contains("*") {
             return "*".to_owned();
         }
-        Vec::from_iter(ranges).join(",")
+        ranges.into_iter().collect::<Vec<_>>().join(",")
     }
 }
 
@@ -111,7 +111,7 @@ fn fields(schedule: &str) -> Option<impl Iterator<Item = (&Field, &str)>> {
 fn for_croner(schedule: &str) -> String {
     match fields(schedule) {
         Some(fields) => {
-            Vec::from_iter(fields.map(|(field, text)| field.for_croner(text))).join(" ")
+            fields.map(|(field, text)| field.for_croner(text)).collect::<Vec<_>>().join(" ")
         }
         None => schedule.replace("@midnight", "@daily"),
     }

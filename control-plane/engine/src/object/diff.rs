@@ -108,8 +108,8 @@ impl<'a> Children<'a> {
             | Value::Array(_)
             | Value::Object(_) => return None,
         };
-        let order = Vec::from_iter(all.iter().map(|(name, _)| *name));
-        let by_name = BTreeMap::from_iter(all);
+        let order: Vec<_> = all.iter().map(|(name, _)| *name).collect();
+        let by_name: BTreeMap<_, _> = all.into_iter().collect();
         (by_name.len() == order.len()).then_some(Self { order, by_name })
     }
 
@@ -157,7 +157,7 @@ fn compare(path: &str, before: &Value, after: &Value, found: &mut Vec<FieldChang
             after: after.clone(),
         });
     };
-    for name in BTreeSet::from_iter(old.order.iter().chain(&new.order)) {
+    for name in old.order.iter().chain(&new.order).collect::<BTreeSet<_>>() {
         compare(&below(path, name, is_list), old.get(name), new.get(name), found);
     }
 }
@@ -205,8 +205,8 @@ fn merge(
     if BOOKKEEPING.contains(&path) {
         return current.clone();
     }
-    let parts = split(path, from, to).filter(|_| !(current.is_null() && path.ends_with(']')));
-    let parts = parts
+    let parts = split(path, from, to)
+        .filter(|_| !(current.is_null() && path.ends_with(']')))
         .and_then(|(old, new, is_list)| Some((old, new, Children::of(current, is_list)?, is_list)));
     let Some((old, new, now, is_list)) = parts else {
         conflicts.push(path.to_owned());
@@ -230,14 +230,15 @@ fn merge(
         )
     });
     // An explicit null stays; a removed field does not become one.
-    let kept =
-        Vec::from_iter(merged.filter(|(name, value)| {
-            !value.is_null() || now.by_name.get(name) == Some(&&Value::Null)
-        }));
-    match is_list {
-        _ if kept.is_empty() && (to.is_null() || current.is_null()) => Value::Null,
-        true => kept.into_iter().map(|(_, value)| value).collect(),
-        false => kept.into_iter().collect(),
+    let kept: Vec<_> = merged
+        .filter(|(name, value)| !value.is_null() || now.by_name.get(name) == Some(&&Value::Null))
+        .collect();
+    if kept.is_empty() && (to.is_null() || current.is_null()) {
+        Value::Null
+    } else if is_list {
+        kept.into_iter().map(|(_, value)| value).collect()
+    } else {
+        kept.into_iter().collect()
     }
 }
 
@@ -250,7 +251,7 @@ mod tests {
     /// `a=1 b=2` as a list of named items.
     fn env(words: &str) -> Value {
         let pairs = words.split_whitespace().filter_map(|word| word.split_once('='));
-        json!({"env": Vec::from_iter(pairs.map(|(name, value)| json!({"name": name, "value": value})))})
+        json!({"env": pairs.map(|(name, value)| json!({"name": name, "value": value})).collect::<Vec<_>>()})
     }
 
     #[test]

@@ -152,8 +152,8 @@ pub fn by_prefix(state: &State, key: &Key) -> Vec<serde_json::Value> {
     let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
     let before = Key::new(Kind::Event, namespace, prefix);
     let events = state.list_after(&before, Some(namespace));
-    let mut events =
-        Vec::from_iter(events.take_while(|event| event.key().name.starts_with(prefix)));
+    let mut events: Vec<_> =
+        events.take_while(|event| event.key().name.starts_with(prefix)).collect();
     events.sort_by_key(|event| event.revision());
     let skipped = events.len().saturating_sub(EVENTS_MAX);
     events.into_iter().skip(skipped).map(Object::to_value).collect()

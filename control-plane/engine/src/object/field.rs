@@ -164,7 +164,10 @@ impl Errors {
     ) {
         let (listed, unlisted) = (self.causes.len(), self.unlisted);
         validate(new, self);
-        let Some(stored) = stored.filter(|_| self.causes.len() > listed) else {
+        if self.causes.len() <= listed {
+            return;
+        }
+        let Some(stored) = stored else {
             return;
         };
         self.causes.truncate(listed);

@@ -173,8 +173,7 @@ pub(crate) fn port_name(text: &str) -> Problems {
 
 /// The messages of the checks that failed. Each check is a pair: whether it failed, and its message.
 fn failed<const N: usize>(checks: [(bool, &'static str); N]) -> Problems {
-    let failed = checks.into_iter().filter(|(has_failed, _)| *has_failed);
-    failed.map(|(_, message)| message).collect()
+    checks.into_iter().filter(|(has_failed, _)| *has_failed).map(|(_, message)| message).collect()
 }
 
 fn is_subdomain(text: &str) -> bool {

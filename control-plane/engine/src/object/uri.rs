@@ -83,7 +83,10 @@ fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
     for part in parts {
-        let (code, rest) = part.split_at_checked(2).filter(|_| !part.starts_with('+'))?;
+        let (code, rest) = part.split_at_checked(2)?;
+        if part.starts_with('+') {
+            return None;
+        }
         bytes.push(u8::from_str_radix(code, 16).ok()?);
         bytes.extend(rest.bytes());
     }

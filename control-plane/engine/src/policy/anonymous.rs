@@ -41,8 +41,9 @@ impl Replacement {
     /// That of a claim, if it is anonymous.
     #[must_use]
     pub fn of(claim: &Value) -> Option<Self> {
-        let mut all = [Self::IfEmpty, Self::Always].into_iter();
-        all.find(|one| one.text() == annotation(claim, REPLACE))
+        [Self::IfEmpty, Self::Always]
+            .into_iter()
+            .find(|one| one.text() == annotation(claim, REPLACE))
     }
 }
 

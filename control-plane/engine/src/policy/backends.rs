@@ -39,8 +39,11 @@ pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, Str
         let host = service.spec().external_name();
         return Ok(vec![Backend::Host(host.to_owned(), port)]);
     }
-    let mut ports = service.spec().ports().iter();
-    let found = ports.find(|one| one.port() == i64::from(port) && one.protocol() == "TCP");
+    let found = service
+        .spec()
+        .ports()
+        .iter()
+        .find(|one| one.port() == i64::from(port) && one.protocol() == "TCP");
     let found =
         found.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
     let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));

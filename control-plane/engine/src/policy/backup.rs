@@ -220,8 +220,7 @@ fn named<'a>(state: &'a State, prefix: &str) -> Vec<(&'a str, &'a Object)> {
 /// All schedules, by name.
 #[must_use]
 pub fn schedules(state: &State) -> Vec<Stored> {
-    let all = named(state, SCHEDULE).into_iter();
-    all.filter_map(|(name, _)| Stored::get(state, name)).collect()
+    named(state, SCHEDULE).into_iter().filter_map(|(name, _)| Stored::get(state, name)).collect()
 }
 
 /// The backups that a schedule removes now. `origin` is the name of the cluster and of the schedule.

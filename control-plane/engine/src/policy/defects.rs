@@ -46,8 +46,7 @@ pub fn scan(state: &State) -> Vec<Report> {
     let is_exempt = |kind: Kind| {
         kind.is_custom() || matches!(kind, Kind::ConfigMap | Kind::Event | Kind::Secret)
     };
-    let objects = state.objects().filter(|object| !is_exempt(object.kind()));
-    objects.filter_map(report).collect()
+    state.objects().filter(|object| !is_exempt(object.kind())).filter_map(report).collect()
 }
 
 fn report(object: &Object) -> Option<Report> {

@@ -30,9 +30,10 @@ pub fn escalation(
         let fields = ["/rules", "/aggregationRule", "/subjects", "/metadata/labels"];
         fields.iter().all(|field| before.pointer(field) == value.pointer(field))
     };
-    let (verb, role) = match is_role(key.kind) {
-        true => ("escalate", key.clone()),
-        false => ("bind", role_of(RoleBinding::of(&value), &key.namespace)),
+    let (verb, role) = if is_role(key.kind) {
+        ("escalate", key.clone())
+    } else {
+        ("bind", role_of(RoleBinding::of(&value), &key.namespace))
     };
     // A create request has no resource name, so `escalate` on one named role does not allow creating that role.
     let name = (verb == "bind" || old.is_some()).then_some(&*role.name);
@@ -46,13 +47,10 @@ pub fn escalation(
     if before.iter().chain([&value]).any(|role| role.get("aggregationRule").is_some()) {
         return Err(forbidden("must have cluster-admin privileges to use the aggregationRule"));
     }
-    let granted = match is_role(key.kind) {
-        true => Rule::all(Role::of(&value)).into(),
-        false => policy
-            .roles
-            .get(&role)
-            .cloned()
-            .ok_or_else(|| Status::not_found(role.kind, &role.name))?,
+    let granted = if is_role(key.kind) {
+        Rule::all(Role::of(&value)).into()
+    } else {
+        policy.roles.get(&role).cloned().ok_or_else(|| Status::not_found(role.kind, &role.name))?
     };
     let held: Vec<&Rule> = policy.rules(who, &key.namespace).collect();
     match lacking(&held, &granted) {
@@ -75,8 +73,11 @@ fn lacking(held: &[&Rule], granted: &[Rule]) -> Option<Vec<String>> {
     let entries: usize = held.iter().map(|rule| rule.entry_count()).sum();
     let mut actions = granted.iter().flat_map(Rule::actions);
     let compared = actions.by_ref().take(COMPARISONS_MAX / entries.max(1));
-    let lacking = compared.filter(|action| !held.iter().any(|rule| rule.allows(action)));
-    let lacking: Vec<String> = lacking.take(NAMED_MAX).map(describe).collect();
+    let lacking: Vec<String> = compared
+        .filter(|action| !held.iter().any(|rule| rule.allows(action)))
+        .take(NAMED_MAX)
+        .map(describe)
+        .collect();
     (!lacking.is_empty() || actions.next().is_none()).then_some(lacking)
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn metadata(namespace: &Object) -> ObjectMeta {
 /// The owners that the Namespaces have on record, which gateways go by.
 #[must_use]
 pub fn recorded(state: &State) -> Owners {
-    let namespaces = Vec::from_iter(state.list(Kind::Namespace, None).map(metadata));
+    let namespaces: Vec<_> = state.list(Kind::Namespace, None).map(metadata).collect();
     Owners::read(&namespaces)
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn served<'a>(
     state: &State,
     ingresses: impl Iterator<Item = &'a Object>,
 ) -> Vec<Ingress> {
-    let mut ingresses = Vec::from_iter(ingresses);
+    let mut ingresses: Vec<_> = ingresses.into_iter().collect();
     ingresses.sort_by_cached_key(|one| {
         let is_clone = clones::original(state, &one.key().namespace).is_some();
         (is_clone, one.meta().created, one.key())
@@ -65,8 +65,7 @@ fn served_names(state: &State, ingress: Option<&Object>) -> BTreeSet<String> {
 pub fn refused(state: &State, namespace: &str) -> BTreeSet<String> {
     let owners = recorded(state);
     let ingresses = served(state, state.list(Kind::Ingress, Some(namespace)));
-    let hosts = ingresses.iter().flat_map(names);
-    hosts.filter(|host| !owners.allows(host, namespace)).collect()
+    ingresses.iter().flat_map(names).filter(|host| !owners.allows(host, namespace)).collect()
 }
 
 /// Checks the names that a write adds to an Ingress. Two such writes must not be checked on the same state.
@@ -106,10 +105,7 @@ pub fn is_valid(host: &str) -> bool {
 /// The commands that let a namespace use a name, as a sentence without its period.
 #[must_use]
 pub fn remedy(host: &str, namespace: &str) -> String {
-    let host = match host.starts_with('*') {
-        true => format!("'{host}'"),
-        false => host.to_owned(),
-    };
+    let host = if host.starts_with('*') { format!("'{host}'") } else { host.to_owned() };
     format!(
         "An administrator moves it with `skiff gateway transfer {host} {namespace}`, or allows other paths of it with `skiff gateway share {host} {namespace}`"
     )

@@ -81,7 +81,7 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
         own.is_some_and(|own| has_copy(own, &mark))
             || candidates.take(lacking()).any(|one| &*one.key().name == node)
     };
-    let all = Vec::from_iter(objects(state).map(parse));
+    let all: Vec<_> = objects(state).map(parse).collect();
     Assignment {
         is_complete: all.iter().all(Option::is_some),
         records: all.into_iter().flatten().filter(is_assigned).collect(),
@@ -107,8 +107,7 @@ pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> B
     }
     for (_, record) in release::records(state, None) {
         let is_kept = |one: &&Release| matches!(one.outcome, Outcome::Succeeded | Outcome::Running);
-        let images = record.items.iter().filter(is_kept);
-        let images = images.flat_map(|one| one.images.values());
+        let images = record.items.iter().filter(is_kept).flat_map(|one| one.images.values());
         names.extend(images.map(|image| ImageName::parse(&image.name).canonical()));
     }
     names
@@ -144,7 +143,7 @@ pub fn catalog(state: &State, needed: &BTreeSet<String>) -> Catalog {
             record,
         })
     };
-    let mut items = Vec::from_iter(objects(state).filter_map(entry));
+    let mut items: Vec<_> = objects(state).filter_map(entry).collect();
     items.sort_by(|a, b| a.record.name.cmp(&b.record.name));
     Catalog { platforms, items }
 }
@@ -167,7 +166,7 @@ pub fn save(
         ImageName::parse(&other.name).name == repository && !needed.contains(&other.canonical())
     };
     let others = objects(state).filter(|one| one.key() != key);
-    let mut unused = Vec::from_iter(others.filter(|one| parse(one).is_some_and(is_unused)));
+    let mut unused: Vec<_> = others.filter(|one| parse(one).is_some_and(is_unused)).collect();
     unused.sort_by_key(|one| std::cmp::Reverse(one.revision()));
     Some(unused.into_iter().skip(UNUSED_KEPT).map(Write::remove).fold(write, Write::and))
 }

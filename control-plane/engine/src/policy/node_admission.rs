@@ -79,8 +79,7 @@ fn shortage(own: &Requests, others: &[&PodView], allocatable: &Value) -> Option<
             Some(amount) => quantity::units(amount).ok()?,
             None => resource.contains('/').then_some(0)?,
         };
-        let all = others.iter().flat_map(|other| amounts(&other.requests));
-        let same = all.filter(|(name, _)| *name == resource);
+        let same = others.iter().flat_map(|other| amounts(&other.requests)).filter(|(name, _)| *name == resource);
         let used = same.fold(0_i64, |sum, (_, amount)| sum.saturating_add(amount));
         (wanted > 0 && used.saturating_add(wanted) > capacity).then(|| {
             let why = format!(

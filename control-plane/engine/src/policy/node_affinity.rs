@@ -98,8 +98,14 @@ impl Affinity {
 
     /// The values in the required terms, joined for messages.
     pub(crate) fn named(&self) -> String {
-        let all = self.required.iter().flatten().flat_map(|term| &term.0);
-        let values: Vec<&str> = all.flat_map(|one| &one.values).map(AsRef::as_ref).collect();
+        let values: Vec<&str> = self
+            .required
+            .iter()
+            .flatten()
+            .flat_map(|term| &term.0)
+            .flat_map(|one| &one.values)
+            .map(AsRef::as_ref)
+            .collect();
         values.join(", ")
     }
 

@@ -82,7 +82,7 @@ impl Version {
         }
         let minor = text.strip_prefix("v1.").ok_or_else(wrong)?;
         let is_plain = minor == "0" || !minor.starts_with(['0', '+']);
-        let minor = minor.parse().ok().filter(|_| is_plain);
+        let minor = if is_plain { minor.parse().ok() } else { None };
         minor.map(|minor| Self(Some(minor))).ok_or_else(wrong)
     }
 
@@ -187,8 +187,9 @@ impl Policy {
     /// The policy selected by a namespace's labels, and the labels that are invalid.
     pub(crate) fn by_labels(defaults: Self, labels: &Labels) -> (Self, Vec<InvalidLabel>) {
         Self::read(defaults, |name| {
-            let mut all = labels.iter();
-            all.find_map(|(key, value)| (key.strip_prefix(PREFIX) == Some(name)).then_some(value))
+            labels
+                .iter()
+                .find_map(|(key, value)| (key.strip_prefix(PREFIX) == Some(name)).then_some(value))
         })
     }
 

@@ -32,7 +32,7 @@ pub struct Destination {
 /// 400 for an invalid name or port, 404 if the object does not exist, 503 if the Service has no pod available.
 pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination, Status> {
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
-    let (is_tls, name, wanted) = match Vec::from_iter(key.name.split(':'))[..] {
+    let (is_tls, name, wanted) = match key.name.split(':').collect::<Vec<_>>()[..] {
         [name] => (false, name, ""),
         [name, port] | ["http", name, port] => (false, name, port),
         ["https", name, port] => (true, name, port),
@@ -47,8 +47,9 @@ pub fn destination(state: &State, key: &Key, random: u16) -> Result<Destination,
     let object = object.ok_or_else(|| Status::not_found(key.kind, name))?;
     let usual = wanted.is_empty().then_some(if is_tls { 443 } else { 80 });
     let port = wanted.parse().ok().or_else(|| {
-        let mut ports = ports(&object.to_value()).into_iter();
-        ports.find_map(|(name, port)| (wanted.is_empty() || name == wanted).then_some(port))
+        ports(&object.to_value())
+            .into_iter()
+            .find_map(|(name, port)| (wanted.is_empty() || name == wanted).then_some(port))
     });
     let port = port
         .or(usual)
@@ -78,8 +79,11 @@ fn ports(object: &Value) -> Vec<(String, u16)> {
     let of_pod = Pod::of(object).spec().containers().iter().flat_map(Container::ports);
     let of_service =
         Service::of(object).spec().ports().iter().map(|port| (port.name(), port.port()));
-    let all = of_pod.map(|port| (port.name(), port.container_port())).chain(of_service);
-    all.filter_map(|(name, number)| Some((name.to_owned(), number.try_into().ok()?))).collect()
+    of_pod
+        .map(|port| (port.name(), port.container_port()))
+        .chain(of_service)
+        .filter_map(|(name, number)| Some((name.to_owned(), number.try_into().ok()?)))
+        .collect()
 }
 
 fn endpoint<'a>(
@@ -88,12 +92,13 @@ fn endpoint<'a>(
     port: u16,
     random: u16,
 ) -> Result<(&'a Object, u16), String> {
-    let backends = backends(state, service, port)?.into_iter();
-    let pods = backends.filter_map(|backend| match backend {
-        Backend::Pod { uid, port, .. } => Some((uid, port)),
-        Backend::Host(..) => None,
-    });
-    let pods: Vec<_> = pods.collect();
+    let pods: Vec<_> = backends(state, service, port)?
+        .into_iter()
+        .filter_map(|backend| match backend {
+            Backend::Pod { uid, port, .. } => Some((uid, port)),
+            Backend::Host(..) => None,
+        })
+        .collect();
     let chosen = pods.get(usize::from(random) % pods.len().max(1)).and_then(|(uid, port)| {
         let mut all = state.list(Kind::Pod, Some(&service.namespace));
         Some((all.find(|pod| pod.meta().uid == *uid)?, *port))

@@ -113,11 +113,14 @@ impl Quota {
 
     /// Refuses a new pod that lacks a request or limit which the quota counts.
     fn require_resources(&self, pod: &Pod) -> Result<(), Refused> {
-        let unspecified = self.limits.iter().filter_map(|limit| {
-            let containers = limit.measure.unspecified(pod)?;
-            Some(format!("{} for: {containers}", limit.name))
-        });
-        let unspecified: Vec<String> = unspecified.collect();
+        let unspecified: Vec<String> = self
+            .limits
+            .iter()
+            .filter_map(|limit| {
+                let containers = limit.measure.unspecified(pod)?;
+                Some(format!("{} for: {containers}", limit.name))
+            })
+            .collect();
         if unspecified.is_empty() || !usage::in_scope(&self.spec, pod) {
             return Ok(());
         }
@@ -139,9 +142,10 @@ impl Quota {
         for (amount, before) in growth.iter_mut().zip(before) {
             *amount = amount.saturating_sub(before);
         }
-        let all = self.limits.iter().zip(&growth);
-        let exceeded = all
-            .filter(|(limit, more)| **more > 0 && limit.used.saturating_add(**more) > limit.hard);
+        let exceeded =
+            self.limits.iter().zip(&growth).filter(|(limit, more)| {
+                **more > 0 && limit.used.saturating_add(**more) > limit.hard
+            });
         let Some((first, _)) = exceeded.clone().next() else {
             return Ok(growth);
         };
@@ -281,5 +285,5 @@ pub fn charge(
     let mut seen = BTreeSet::new();
     writes.retain(|write| seen.insert(write.key().clone()));
     let group = writes.into_iter().reduce(Write::and);
-    Ok(Vec::from_iter(group.map(|group| quotas.charge(group))))
+    Ok(group.map(|group| quotas.charge(group)).into_iter().collect::<Vec<_>>())
 }

@@ -223,9 +223,10 @@ struct LeaseSpec {
 #[must_use]
 pub fn key(kind: Kind, namespace: &str, project: &str) -> Key {
     let plain = project.replace(['_', '.'], "-");
-    let name = match plain == project {
-        true => format!("{PREFIX}{plain}"),
-        false => format!("{PREFIX}{plain}.{:08x}", crc32fast::hash(project.as_bytes())),
+    let name = if plain == project {
+        format!("{PREFIX}{plain}")
+    } else {
+        format!("{PREFIX}{plain}.{:08x}", crc32fast::hash(project.as_bytes()))
     };
     Key::new(kind, namespace, &name)
 }
@@ -256,8 +257,7 @@ impl Record {
 
     /// The good releases, newest first.
     pub fn good(&self) -> impl Iterator<Item = &Release> {
-        let all = self.items.iter().rev();
-        all.filter(|one| one.outcome == Outcome::Succeeded)
+        self.items.iter().rev().filter(|one| one.outcome == Outcome::Succeeded)
     }
 
     /// The last good release.
@@ -268,8 +268,7 @@ impl Record {
 
     /// The attempts since the last good release, newest first.
     pub fn attempts(&self) -> impl Iterator<Item = &Release> {
-        let all = self.items.iter().rev();
-        all.take_while(|one| one.outcome != Outcome::Succeeded)
+        self.items.iter().rev().take_while(|one| one.outcome != Outcome::Succeeded)
     }
 
     /// The last attempt that has ended and left something behind, unless a command is at work.
@@ -277,7 +276,7 @@ impl Record {
     pub fn unfinished(&self) -> Option<&Release> {
         let last = self.items.last()?;
         let found = self.attempts().find(|one| !one.left.is_empty());
-        found.filter(|_| last.outcome != Outcome::Running)
+        if last.outcome != Outcome::Running { found } else { None }
     }
 
     /// Marks the attempts without an end as interrupted. Call it when no command has the lease.
@@ -295,10 +294,7 @@ impl Release {
     #[must_use]
     pub fn describe(&self, standing: Option<Standing>) -> String {
         let step = self.step;
-        let rest = match self.left.is_empty() {
-            true => "",
-            false => ", runs in part",
-        };
+        let rest = if self.left.is_empty() { "" } else { ", runs in part" };
         let outcome = match (self.outcome, standing) {
             (Outcome::Running, _) => format!("in progress: {step:?}"),
             (Outcome::Succeeded, None) => "succeeded".to_owned(),

@@ -62,9 +62,10 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Pod) -> Option<Strin
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Pod) {
     let account = find(state, namespace, name(pod));
     // Few accounts have these fields, and a substring search is cheaper than parsing.
-    let account =
-        account.filter(|one| may_contain(one, AUTOMOUNT) || may_contain(one, "imagePullSecrets"));
-    let account = account.map(Object::parse::<ServiceAccount>).unwrap_or_default();
+    let account = account
+        .filter(|one| may_contain(one, AUTOMOUNT) || may_contain(one, "imagePullSecrets"))
+        .map(Object::parse::<ServiceAccount>)
+        .unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
         fill(entry(pod, "spec"), AUTOMOUNT, false);
     }

@@ -62,15 +62,22 @@ fn containers(spec: &mut Value) -> impl Iterator<Item = (String, &mut Value)> {
     let lists =
         fields.filter(|(name, _)| ["initContainers", "containers"].contains(&name.as_str()));
     lists.flat_map(|(name, list)| {
-        let all = list.as_array_mut().into_iter().flatten().enumerate();
-        all.map(move |(index, container)| (format!("/{name}/{index}"), container))
+        list.as_array_mut()
+            .into_iter()
+            .flatten()
+            .enumerate()
+            .map(move |(index, container)| (format!("/{name}/{index}"), container))
     })
 }
 
 /// The item of a list that has the volume's name, and its index.
 fn find<'a>(parent: &'a Value, list: &str) -> Option<(usize, &'a Value)> {
-    let mut all = parent.get(list)?.as_array()?.iter().enumerate();
-    all.find(|(_, item)| text(item, "/name") == TOKEN_VOLUME)
+    parent
+        .get(list)?
+        .as_array()?
+        .iter()
+        .enumerate()
+        .find(|(_, item)| text(item, "/name") == TOKEN_VOLUME)
 }
 
 fn restore(old: &Value, new: &mut Value, list: &str) {

@@ -267,13 +267,11 @@ impl Cluster {
 
     /// The placed pods that `chosen` accepts.
     pub(super) fn placed_keys(&self, chosen: impl Fn(&Pod) -> bool) -> impl Iterator<Item = Key> {
-        let placed = self.placed_pods().filter(move |pod| chosen(pod));
-        placed.map(|pod| pod.key().clone())
+        self.placed_pods().filter(move |pod| chosen(pod)).map(|pod| pod.key().clone())
     }
 
     pub(super) fn placed_pods(&self) -> impl Iterator<Item = &Pod> {
-        let placed = self.nodes.iter().flat_map(|node| &node.pods);
-        placed.map(|(pod, _)| pod)
+        self.nodes.iter().flat_map(|node| &node.pods).map(|(pod, _)| pod)
     }
 
     /// A pod and its node, if it is placed.
@@ -293,8 +291,7 @@ impl Cluster {
 
     /// The existing nodes, in name order.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (Slot, &Node)> {
-        let all = self.slots.values().map(|slot| (*slot, self.node(*slot)));
-        all.filter(|(_, node)| node.exists)
+        self.slots.values().map(|slot| (*slot, self.node(*slot))).filter(|(_, node)| node.exists)
     }
 
     /// The length of the node table, including deleted nodes. Used to size other per-node tables.

@@ -219,13 +219,14 @@ fn shortages(cluster: &Cluster, node: &Node, demand: &Demand) -> Vec<Unfit> {
         ("memory", asked.memory_bytes, free.memory_bytes),
         ("ephemeral-storage", asked.storage_bytes, free.storage_bytes),
     ];
-    let others = demand.others.iter();
-    let others = others.map(|(name, amount)| (&**name, *amount, node.left_of(name)));
-    let short = amounts.into_iter().chain(others).filter(|(_, wanted, free)| !fits(*wanted, *free));
-    let short = short.map(|(resource, wanted, free)| Unfit::Insufficient {
-        resource: resource.into(),
-        wanted,
-        free,
-    });
+    let others = demand.others.iter().map(|(name, amount)| (&**name, *amount, node.left_of(name)));
+    let short =
+        amounts.into_iter().chain(others).filter(|(_, wanted, free)| !fits(*wanted, *free)).map(
+            |(resource, wanted, free)| Unfit::Insufficient {
+                resource: resource.into(),
+                wanted,
+                free,
+            },
+        );
     many.into_iter().chain(short).collect()
 }

@@ -136,7 +136,7 @@ fn priority(unit: &[Class]) -> i64 {
 impl Pass<'_> {
     fn run(&mut self, batch: Vec<Pod>) {
         let with_node = |pod: &Pod| Some((pod.clone(), self.cluster.find(pod.nominated()?)?));
-        let mut nominated = Vec::from_iter(batch.iter().rev().filter_map(with_node));
+        let mut nominated: Vec<_> = batch.iter().rev().filter_map(with_node).collect();
         for unit in units(self.cluster, batch) {
             if self.has_conflict {
                 pods(&unit).for_each(|pod| self.cluster.queue.add(pod.clone()));
@@ -205,7 +205,9 @@ impl Pass<'_> {
         if placed.len() >= gang.needed {
             self.cluster.gangs.idle_fits.remove(gang.key());
         }
-        if let Some(required) = placed.get(..gang.needed).filter(|_| self.is_trial) {
+        if let Some(required) = placed.get(..gang.needed)
+            && self.is_trial
+        {
             self.refuse(pods(&whole), &gang.waits(INCOMPLETE));
             self.cluster.enqueue_gang(gang.key(), &whole, assignment(required));
             return self.report_room(gang);
@@ -238,11 +240,13 @@ impl Pass<'_> {
         }
         let why = unit.first().map(|class| class.why.clone()).unwrap_or_default();
         let preferred = reserved.unwrap_or_else(|| assignment(&placed));
-        let fitting = placed.into_iter().map(|Placement { pod, slot, .. }| {
-            self.cluster.place(&pod, slot, Presence::Nominated);
-            Nomination { pod, slot, why: why.clone() }
-        });
-        let fitting = fitting.collect();
+        let fitting = placed
+            .into_iter()
+            .map(|Placement { pod, slot, .. }| {
+                self.cluster.place(&pod, slot, Presence::Nominated);
+                Nomination { pod, slot, why: why.clone() }
+            })
+            .collect();
         let is_nominated = self.preempt(unit, fitting, gang.needed);
         let later =
             (self.is_trial || !is_nominated).then(|| self.nodes_when_idle(whole, gang, &preferred));
@@ -265,10 +269,12 @@ impl Pass<'_> {
         preferred: &Assignment,
     ) -> Option<Assignment> {
         let member = |pod: &Pod| (pod.key().clone(), pod.demand.id.clone());
-        let members = Vec::from_iter(pods(unit).map(member));
+        let members: Vec<_> = pods(unit).map(member).collect();
         let known = self.cluster.gangs.idle_fits.get(gang.key());
         let is_current = |known: &&IdleFit| known.members == members && known.needed == gang.needed;
-        if let Some(known) = known.filter(is_current).filter(|_| !gang.is_running) {
+        if let Some(known) = known.filter(is_current)
+            && !gang.is_running
+        {
             return known.nodes.clone();
         }
         let mut own_view;

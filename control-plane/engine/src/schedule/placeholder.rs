@@ -52,8 +52,7 @@ impl Requests {
     }
 
     fn groups_in(&self, namespace: &str) -> impl Iterator<Item = &Key> {
-        let groups = self.by_group.keys();
-        groups.filter(move |group| *group.namespace == *namespace)
+        self.by_group.keys().filter(move |group| *group.namespace == *namespace)
     }
 }
 
@@ -70,7 +69,7 @@ impl Cluster {
         read: impl Fn(&str, &[Key]) -> BTreeMap<Key, Request>,
     ) {
         for namespace in std::mem::take(&mut self.requests.changed) {
-            let known = Vec::from_iter(self.requests.groups_in(&namespace).cloned());
+            let known: Vec<_> = self.requests.groups_in(&namespace).cloned().collect();
             let requests = read(&namespace, &known);
             for group in known.iter().filter(|group| !requests.contains_key(group)) {
                 self.remove_placeholders(group);
@@ -124,7 +123,7 @@ impl Cluster {
             self.remove_placeholders(group);
             return Vec::new();
         }
-        let jobs = BTreeSet::from_iter(placeholders.iter().map(|pod| &pod.demand.id.controller));
+        let jobs: BTreeSet<_> = placeholders.iter().map(|pod| &pod.demand.id.controller).collect();
         let waits = |pod: &Pod| !pod.is_placeholder() && jobs.contains(&pod.demand.id.controller);
         remove_from(unit, waits);
         real.iter().filter(|pod| waits(pod)).cloned().collect()
@@ -185,7 +184,7 @@ impl<'a> Trial<'a> {
         let bar = pods(&self.unit).map(bar).min().flatten();
         let leaves =
             |pod: &Pod| Some(pod.demand.priority) < bar || pod.object.meta().deletion.is_some();
-        for key in Vec::from_iter(view.placed_keys(leaves)) {
+        for key in view.placed_keys(leaves).collect::<Vec<_>>() {
             view.unplace(&key);
         }
         self.fits(view)

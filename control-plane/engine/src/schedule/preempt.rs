@@ -140,8 +140,11 @@ fn lower<'a>(
     demand: &Demand,
     slot: Slot,
 ) -> impl Iterator<Item = &'a (Pod, Presence)> {
-    let all = cluster.node(slot).pods.iter();
-    all.filter(|(pod, presence)| *presence != Presence::Nominated && outranks(demand, &pod.demand))
+    cluster
+        .node(slot)
+        .pods
+        .iter()
+        .filter(|(pod, presence)| *presence != Presence::Nominated && outranks(demand, &pod.demand))
 }
 
 /// A lower bound on the cost of preempting on a node, which avoids the full search on most nodes. `None` if preemption

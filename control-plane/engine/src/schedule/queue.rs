@@ -100,7 +100,9 @@ impl Queue {
             queue.retain(|rank, pod| {
                 let group = pod.demand.group.as_ref();
                 let is_member = group.is_some_and(|group| groups.contains(group));
-                batch.extend(is_member.then(|| (rank.clone(), pod.clone())));
+                if is_member {
+                    batch.push((rank.clone(), pod.clone()));
+                }
                 !is_member
             });
         }

@@ -77,8 +77,7 @@ impl Gangs {
     /// A gang's place in the queue, starting at 1.
     pub(super) fn place_of(&self, group: &Key) -> Option<usize> {
         let own = &self.waiting.get(group)?.rank;
-        let up_to_own = self.waiting.values().filter(|other| other.rank <= *own);
-        Some(up_to_own.count())
+        Some(self.waiting.values().filter(|other| other.rank <= *own).count())
     }
 
     /// Whether a pod ranks before the gang for which room is reserved.
@@ -151,10 +150,10 @@ impl Cluster {
         let is_pending = |key: &Key| {
             self.pod(key).is_some_and(|pod| !pod.is_bound() && pod.object.meta().deletion.is_none())
         };
-        let waiting = self.gangs.waiting.iter();
-        let changed = waiting.filter(|(_, gang)| !gang.nodes.keys().all(is_pending));
+        let changed =
+            self.gangs.waiting.iter().filter(|(_, gang)| !gang.nodes.keys().all(is_pending));
         let mut writes = Vec::new();
-        for group in Vec::from_iter(changed.map(|(group, _)| group.clone())) {
+        for group in changed.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
             self.dequeue_gang(&group);
             let has_pods =
                 self.templates().any(|template| template.demand.group.as_ref() == Some(&group));

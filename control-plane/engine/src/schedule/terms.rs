@@ -104,10 +104,11 @@ impl Term {
             namespaces.push(pod.key().namespace.as_ref().into());
         }
         let own = |list: &TextList, equal| {
-            let keys = list.iter();
-            Vec::from_iter(keys.filter_map(move |key| {
-                Some((key.into(), pod.meta().labels.get(key)?.into(), equal))
-            }))
+            list.iter()
+                .filter_map(move |key| {
+                    Some((key.into(), pod.meta().labels.get(key)?.into(), equal))
+                })
+                .collect::<Vec<_>>()
         };
         Self {
             topology_key: term.topology_key().into(),

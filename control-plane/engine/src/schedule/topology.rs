@@ -103,8 +103,7 @@ impl<'a> Rule<'a> {
             Self::Affinity(term) | Self::AntiAffinity(term) => term.selects(state, other).into(),
             Self::Spread(spread) => spread.term.selects(state, other).into(),
             Self::Repulsion(_) => {
-                let mut terms = other.terms.anti_affinity.iter();
-                terms.any(|term| applies(term, own)).into()
+                other.terms.anti_affinity.iter().any(|term| applies(term, own)).into()
             }
             Self::Preference(_) => {
                 let (ours, theirs) = (own.terms.preferences(), other.terms.attractions());

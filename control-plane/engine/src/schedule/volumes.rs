@@ -188,15 +188,16 @@ impl Volumes {
         if self.unserved.binary_search(&slot).is_ok() {
             return Some(Unfit::NoVolume);
         }
-        let mut all = self.affinities.iter();
-        let (_, unfit) = all.find(|(affinity, _)| !affinity.admits(&node.name, &node.labels))?;
+        let (_, unfit) = self
+            .affinities
+            .iter()
+            .find(|(affinity, _)| !affinity.admits(&node.name, &node.labels))?;
         Some(unfit.clone())
     }
 
     /// Whether a node lacks an in-sync copy of one of the pod's replicated volumes.
     pub(super) fn missing_copy(&self, slot: Slot) -> Option<Unfit> {
-        let mut copies = self.copies.iter();
-        copies.any(|nodes| !nodes.contains(&slot)).then_some(Unfit::NoCopy)
+        self.copies.iter().any(|nodes| !nodes.contains(&slot)).then_some(Unfit::NoCopy)
     }
 
     /// Why other pods that use the same claims exclude a node.

@@ -47,9 +47,8 @@ impl Fork {
     #[must_use]
     pub fn as_write(&self) -> Option<Write> {
         let created = self.differences().filter(|(_, was, _)| was.is_none());
-        let namespaces = BTreeSet::from_iter(
-            created.map(|(key, ..)| Key::cluster(Kind::Namespace, &key.namespace)),
-        );
+        let namespaces: BTreeSet<_> =
+            created.map(|(key, ..)| Key::cluster(Kind::Namespace, &key.namespace)).collect();
         let guards = namespaces.iter().filter_map(|key| self.base.get(key)).map(Write::unchanged);
         let writes = self.differences().filter_map(|(_, was, now)| match (was, now) {
             (Some(was), Some(now)) => Some(Write::replace(was, now.clone())),

@@ -74,12 +74,11 @@ impl Policy {
     }
 
     fn grants(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Grant> {
-        let own = self.grants.get(namespace).filter(|_| !namespace.is_empty());
+        let own = if namespace.is_empty() { None } else { self.grants.get(namespace) };
         let scopes = self.grants.get("").into_iter().chain(own);
         scopes.flat_map(move |scope| {
             let of_groups = who.groups.iter().filter_map(|group| scope.groups.get(group.as_str()));
-            let of_user = scope.users.get(who.user).into_iter();
-            of_user.chain(of_groups).flat_map(|grants| grants.iter())
+            scope.users.get(who.user).into_iter().chain(of_groups).flat_map(|grants| grants.iter())
         })
     }
 

@@ -52,7 +52,7 @@ fn after_mutation<'a>(
     set_requestor(request, &mut value);
     request.confine(namespace, &mut value)?;
     let duplicates = kinds::metadata::remove_duplicate_owners(&mut value);
-    request.requester.warn(Vec::from_iter(duplicates));
+    request.requester.warn(duplicates.into_iter().collect::<Vec<_>>());
     request.requester.warn(kinds::warnings(kind, &value));
     kinds::validate_events_v1(request.of, None, &value)?;
     let object = admit::create_from(built, kind, namespace, value, &request.admission())?;

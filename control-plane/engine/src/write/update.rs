@@ -37,7 +37,7 @@ pub(super) fn update<'a>(
     let reviewed = Reviewed::of(request, Operation::Update, &key.namespace, &key.name);
     let next = move |mut value: Value| {
         let duplicates = kinds::metadata::remove_duplicate_owners(&mut value);
-        request.requester.warn(Vec::from_iter(duplicates));
+        request.requester.warn(duplicates.into_iter().collect::<Vec<_>>());
         if part.is_none() {
             request.confine(&key.namespace, &mut value)?;
             request.requester.warn(old_defects);

@@ -107,8 +107,11 @@ impl Client {
             return value.map_err(|err| format!("the response is not JSON: {err}"));
         }
         let status = value.unwrap_or_default();
-        let message = text(&status, "/message").chars().filter(|one| !one.is_control());
-        let message: String = message.take(MESSAGE_CHARACTERS_MAX).collect();
+        let message: String = text(&status, "/message")
+            .chars()
+            .filter(|one| !one.is_control())
+            .take(MESSAGE_CHARACTERS_MAX)
+            .collect();
         let colon = if message.is_empty() { "" } else { ": " };
         Err(format!("the server returned {}{colon}{message}", response.status()))
     }
@@ -175,8 +178,8 @@ mod tests {
             "x-remote-uid",
             "accept",
         ];
-        let mut headers =
-            HeaderMap::from_iter(sent.map(|name| (name.parse().unwrap(), "sent".parse().unwrap())));
+        let mut headers: HeaderMap =
+            sent.map(|name| (name.parse().unwrap(), "sent".parse().unwrap())).into_iter().collect();
         let user = json!({"username": "ann", "groups": ["a", "b"], "extra": {"k8s.io/pod": ["p"]}});
         set_identity(&mut headers, &user).unwrap();
         let mut lines: Vec<_> = headers

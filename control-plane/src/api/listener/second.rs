@@ -24,9 +24,10 @@ pub(super) async fn accept(
 ) {
     let wanted = || {
         let state = store.state();
-        let ip = match first.ip().is_loopback() {
-            true => bridge_address(&state, &settings(&state)?),
-            false => virtual_ip(&state)?,
+        let ip = if first.ip().is_loopback() {
+            bridge_address(&state, &settings(&state)?)
+        } else {
+            virtual_ip(&state)?
         };
         Some(SocketAddr::from((ip, first.port())))
     };

@@ -29,8 +29,8 @@ pub(super) fn to_v2(schema: &Value) -> Value {
         result.insert("additionalProperties".into(), to_v2(additional));
     }
     let field = |name: &str| at(schema, "/properties").get(name).unwrap_or(additional);
-    let required = texts(schema, "/required").filter(|name| !flag(field(name), "/nullable"));
-    let required = Vec::from_iter(required);
+    let required: Vec<_> =
+        texts(schema, "/required").filter(|name| !flag(field(name), "/nullable")).collect();
     if !required.is_empty() {
         result.insert("required".into(), json!(required));
     }

@@ -171,11 +171,15 @@ impl Types<'_> {
 
     /// The schema of an object type and its fields.
     fn object(&mut self, of: Type<'_>) -> Value {
-        let fields = of.fields().iter();
-        let fields = fields.map(|field| (field.name.to_string(), self.field(field, of)));
+        let fields =
+            of.fields().iter().map(|field| (field.name.to_string(), self.field(field, of)));
         let properties: Map<String, Value> = fields.collect();
-        let required = of.fields().iter().filter(|field| field.is_required);
-        let required: Vec<&str> = required.map(|field| &*field.name).collect();
+        let required: Vec<&str> = of
+            .fields()
+            .iter()
+            .filter(|field| field.is_required)
+            .map(|field| &*field.name)
+            .collect();
         let mut object = if required.is_empty() {
             json!({"type": "object", "properties": properties})
         } else {
@@ -199,8 +203,8 @@ impl Types<'_> {
             ("replace", field.merge == Merge::Whole),
             ("retainKeys", field.retains_keys),
         ];
-        let strategies = strategies.into_iter().filter(|(_, applies)| *applies);
-        let strategies: Vec<&str> = strategies.map(|(name, _)| name).collect();
+        let strategies: Vec<&str> =
+            strategies.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name).collect();
         let name = format!("{}.{}", type_name(of), field.name);
         let text = self.descriptions.get(name.as_str());
         if strategies.is_empty() && text.is_none() {

@@ -137,8 +137,12 @@ impl Derivation {
                 }
             }
             Self::Conditions => {
-                let all = object.status_conditions().iter().take(ENTRIES_MAX);
-                let by_type: BTreeMap<_, _> = all.map(|one| (one.type_(), one)).collect();
+                let by_type: BTreeMap<_, _> = object
+                    .status_conditions()
+                    .iter()
+                    .take(ENTRIES_MAX)
+                    .map(|one| (one.type_(), one))
+                    .collect();
                 for (kind, condition) in by_type {
                     status(&labels.with([("condition", kind)]), "status", condition, emit);
                 }
@@ -156,8 +160,12 @@ impl Derivation {
                 }
             }
             Self::ObjectLabels => {
-                let own = object.metadata().labels().iter().take(ENTRIES_MAX);
-                let own = own.map(|(name, value)| (format!("label_{}", snake_case(name)), value));
+                let own = object
+                    .metadata()
+                    .labels()
+                    .iter()
+                    .take(ENTRIES_MAX)
+                    .map(|(name, value)| (format!("label_{}", snake_case(name)), value));
                 emit(labels.with(own), true.into());
             }
             Self::Owner => emit(owner(labels, object), true.into()),
@@ -197,8 +205,8 @@ fn status(
 }
 
 fn resources(labels: &Labels, list: &Value, emit: Emit<'_>) {
-    let all = entries(list, "").take(ENTRIES_MAX);
-    let by_label: BTreeMap<_, _> = all.map(|one| (snake_case(one.0), one)).collect();
+    let by_label: BTreeMap<_, _> =
+        entries(list, "").take(ENTRIES_MAX).map(|one| (snake_case(one.0), one)).collect();
     for (label, (name, quantity)) in by_label {
         let unit = match name {
             "cpu" => "core",

@@ -55,11 +55,13 @@ pub(super) struct VolumeReport {
 
 impl Report {
     pub(super) fn new(state: &State, node: &Object, mut stats: NodeStats) -> Self {
-        let pods = state.pods_on(&node.key().name).filter_map(|pod| {
-            let stats = stats.pods.remove(pod.meta().uid.as_str())?;
-            Some(PodReport::new(state, pod, stats))
-        });
-        let pods = pods.collect();
+        let pods = state
+            .pods_on(&node.key().name)
+            .filter_map(|pod| {
+                let stats = stats.pods.remove(pod.meta().uid.as_str())?;
+                Some(PodReport::new(state, pod, stats))
+            })
+            .collect();
         let value = node.parse::<Node>();
         let millicores = quantity::millicores(value.status().capacity().text("cpu"));
         let memory = quantity::units(value.status().capacity().text("memory"));
@@ -91,19 +93,23 @@ impl PodReport {
                 })
             }));
         }
-        let volumes = value.spec().volumes().iter().filter_map(|spec| {
-            let name = spec.name();
-            let file_system = *stats.volumes.get(name)?;
-            let claim = volume::claim_name(&value, spec)?;
-            let claim = Key::new(Kind::PersistentVolumeClaim, json::namespace(&value), &claim);
-            let bound = bound_volume(state, &state.get(&claim)?.to_value())?.to_value();
-            Some(VolumeReport {
-                name: name.to_owned(),
-                claim,
-                stats: volume_stats(&bound, file_system)?,
+        let volumes = value
+            .spec()
+            .volumes()
+            .iter()
+            .filter_map(|spec| {
+                let name = spec.name();
+                let file_system = *stats.volumes.get(name)?;
+                let claim = volume::claim_name(&value, spec)?;
+                let claim = Key::new(Kind::PersistentVolumeClaim, json::namespace(&value), &claim);
+                let bound = bound_volume(state, &state.get(&claim)?.to_value())?.to_value();
+                Some(VolumeReport {
+                    name: name.to_owned(),
+                    claim,
+                    stats: volume_stats(&bound, file_system)?,
+                })
             })
-        });
-        let volumes = volumes.collect();
+            .collect();
         let interfaces = stats.interfaces.into_iter().filter(|(name, _)| {
             name.len() <= INTERFACE_BYTES_MAX && name.bytes().all(|byte| byte.is_ascii_graphic())
         });
@@ -124,8 +130,7 @@ impl PodReport {
     /// The CPU time and the working set of the running containers together.
     pub(super) fn total(&self) -> ResourceStats {
         let sum = |counter: fn(&ResourceStats) -> Option<u64>| {
-            let values = self.running().filter_map(|one| counter(&one.stats));
-            values.reduce(u64::saturating_add)
+            self.running().filter_map(|one| counter(&one.stats)).reduce(u64::saturating_add)
         };
         ResourceStats {
             cpu_nanos: sum(|stats| stats.cpu_nanos),

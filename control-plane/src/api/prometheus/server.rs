@@ -99,7 +99,10 @@ fn raft(page: &mut Page, status: &RaftStatus) {
 fn replication(page: &mut Page, state: &State) {
     for (stored, value, record) in replicated::volumes(state) {
         let is_bound = PersistentVolume::of(&value).status().phase() == "Bound";
-        let Some(claim) = volume::claim_ref(&value).filter(|_| is_bound) else {
+        if !is_bound {
+            continue;
+        }
+        let Some(claim) = volume::claim_ref(&value) else {
             continue;
         };
         let labels = Labels::of([

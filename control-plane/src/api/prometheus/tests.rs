@@ -25,8 +25,7 @@ fn state(pods: &[Value]) -> State {
 /// The lines of a page that start with `prefix`.
 fn series(page: Page, prefix: &str) -> Vec<String> {
     let text = page.text().unwrap();
-    let lines = text.lines().filter(|line| line.starts_with(prefix));
-    lines.map(str::to_owned).collect()
+    text.lines().filter(|line| line.starts_with(prefix)).map(str::to_owned).collect()
 }
 
 fn report(state: &State, stats: NodeStats) -> Report {

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     async fn through(media: &str, page: &str) -> bytes::Bytes {
-        let bytes = Vec::from_iter(page.bytes().map(|byte| Ok::<_, axum::Error>(vec![byte])));
+        let bytes: Vec<_> = page.bytes().map(|byte| Ok::<_, axum::Error>(vec![byte])).collect();
         let response = Response::builder()
             .header(CONTENT_TYPE, media)
             .body(Body::from_stream(stream::iter(bytes)));

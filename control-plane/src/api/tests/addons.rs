@@ -27,7 +27,6 @@ async fn with_node() -> Server {
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "tables of cases")]
 async fn a_runtime_class_decides_the_handler_overhead_and_nodes() {
     let server = with_node().await;
     let toleration = json!({"key": "sandbox", "operator": "Exists"});

@@ -77,7 +77,11 @@ async fn derived_kinds_cannot_be_written() {
         }
     }
     let group = server.get("/apis/networking.k8s.io/v1").await.is(200);
-    let mut resources = group["resources"].as_array().unwrap().iter();
-    let addresses = resources.find(|one| one["name"] == "ipaddresses").unwrap();
+    let addresses = group["resources"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|one| one["name"] == "ipaddresses")
+        .unwrap();
     assert_eq!(addresses["verbs"], json!(["get", "list", "watch"]));
 }

@@ -119,7 +119,7 @@ async fn a_definition_from_a_go_client_is_created() {
 fn differences(path: &str, ours: &Value, go: &Value, found: &mut Vec<String>) {
     match (ours, go) {
         (Value::Object(our_fields), Value::Object(go_fields)) => {
-            for name in BTreeSet::from_iter(our_fields.keys().chain(go_fields.keys())) {
+            for name in our_fields.keys().chain(go_fields.keys()).collect::<BTreeSet<_>>() {
                 differences(&format!("{path}.{name}"), &ours[name], &go[name], found);
             }
         }
@@ -140,7 +140,7 @@ fn every_field_of_every_kind_is_the_same_in_protobuf_and_json() {
     let mut lines = String::new();
     let mut file = flate2::read::GzDecoder::new(&include_bytes!("go_objects.jsonl.gz")[..]);
     file.read_to_string(&mut lines).unwrap();
-    let mut unseen = BTreeSet::from_iter(Kind::all());
+    let mut unseen: BTreeSet<_> = Kind::all().collect();
     let mut found = Vec::new();
     for line in lines.lines() {
         let mut line: Value = serde_json::from_str(line).unwrap();

@@ -45,9 +45,9 @@ async fn the_placement_of_a_gated_pod_can_only_be_narrowed() {
         let rule = |key| json!({"key": key, "operator": "Exists"});
         let terms = terms
             .iter()
-            .map(|keys| json!({"matchExpressions": Vec::from_iter(keys.iter().map(rule))}));
+            .map(|keys| json!({"matchExpressions": keys.iter().map(rule).collect::<Vec<_>>()}));
         json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution":
-            {"nodeSelectorTerms": Vec::from_iter(terms)}}}})
+            {"nodeSelectorTerms": terms.into_iter().collect::<Vec<_>>()}}}})
     };
     let steps = [
         (json!({"nodeSelector": {"pool": "a"}}), 200),

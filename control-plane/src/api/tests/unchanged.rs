@@ -84,8 +84,9 @@ async fn a_write_that_changes_nothing_keeps_the_revision() {
     for object in state.objects() {
         let (kind, whole) = (object.kind(), path(object.key()));
         compare("apply", &object.to_value(), server.get(&whole).await);
-        let parts = [Status, Scale, Approval, Resize, EphemeralContainers].into_iter();
-        let parts = parts.filter(|part| !kind.is_custom() && Resource::from(kind).has(*part));
+        let parts = [Status, Scale, Approval, Resize, EphemeralContainers]
+            .into_iter()
+            .filter(|part| !kind.is_custom() && Resource::from(kind).has(*part));
         for path in parts.map(|part| format!("{whole}/{}", part.path())).chain([whole.clone()]) {
             let read = server.get(&path).await.is(200);
             compare(&path, &read, server.patch(&path, "merge-patch", json!({})).await);

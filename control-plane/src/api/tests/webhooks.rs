@@ -124,7 +124,6 @@ fn rules(operation: &str, resource: &str) -> Value {
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 async fn each_answer_and_each_selector_has_its_effect() {
     let other = json!({"matchLabels": {"other": "one"}});
     let nowhere = json!({"service": {"namespace": "shop", "name": "hook"}});
@@ -156,7 +155,6 @@ async fn each_answer_and_each_selector_has_its_effect() {
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 async fn no_write_path_bypasses_a_webhook() {
     let hooked = Hooked::new().await;
     let server = &hooked.server;

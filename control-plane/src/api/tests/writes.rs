@@ -98,7 +98,6 @@ async fn a_dry_run_answers_and_writes_nothing() {
 }
 
 #[tokio::test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 async fn bad_bodies_are_refused_with_the_reason() {
     let server = Server::new().await;
     let send = |media: &str, body: &str| {

@@ -36,12 +36,15 @@ pub(super) fn advance_revision(
     let revision = revision.max(before.checked_add(1).ok_or_else(beyond)?);
     let list = only(&at.state, kept, next)?;
     // The nodes may know placements of replicated volumes that this state lacks.
-    let changed = list.into_iter().chain(replicated::restored(&at.state));
-    let changed = changed.map(|object| object.with_revision(Revision(revision)));
+    let changed = list
+        .into_iter()
+        .chain(replicated::restored(&at.state))
+        .map(|object| object.with_revision(Revision(revision)));
     let objects = at.state.objects().cloned().chain(changed);
     let state = State::restore(Revision(revision), objects);
-    let held = trash::restored(&state).chain(holds::restored(&state));
-    let held = held.map(|object| object.with_revision(Revision(revision)));
+    let held = trash::restored(&state)
+        .chain(holds::restored(&state))
+        .map(|object| object.with_revision(Revision(revision)));
     let state = State::restore(Revision(revision), state.objects().cloned().chain(held));
     let mark = Mark { revision, ..at.mark };
     Ok(StateAt { mark, state })

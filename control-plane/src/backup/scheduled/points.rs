@@ -54,8 +54,7 @@ fn save_without(points: &Points, unneeded: &[CopyContents], state: &State) -> Op
         (CopyContents::of(&value) == *held && volume::claim_ref(&value).is_none()).then_some(copy)
     });
     let deletions = stored.filter_map(|copy| copies::delete(state, copy, &mut stamper()));
-    let all = points.save(state, &mut stamper()).into_iter().chain(deletions);
-    all.reduce(Write::and)
+    points.save(state, &mut stamper()).into_iter().chain(deletions).reduce(Write::and)
 }
 
 impl Backups {
@@ -116,10 +115,13 @@ impl Backups {
 
     /// Frees the space of the snapshots that belong to no point.
     async fn tidy(&self, points: &Points) -> io::Result<()> {
-        let needed = BTreeSet::from_iter(points.sources().filter_map(|source| match source {
-            PointLocation::Snapshot { id, .. } => Some(id.clone()),
-            PointLocation::Replaced(_) => None,
-        }));
+        let needed: BTreeSet<_> = points
+            .sources()
+            .filter_map(|source| match source {
+                PointLocation::Snapshot { id, .. } => Some(id.clone()),
+                PointLocation::Replaced(_) => None,
+            })
+            .collect();
         for location in &points.untidy {
             let node = release_points::node_of(location).unwrap_or_default();
             if find_node(&self.transfer.store.state(), &node).is_some() {
@@ -142,7 +144,7 @@ async fn prune(repository: &Repository, needed: &BTreeSet<String>) -> io::Result
     let all = repository.snapshots().await?;
     let is_emptied = all.iter().all(|one| !needed.contains(&one.id));
     let ids = all.into_iter().map(|one| one.id);
-    let unneeded = Vec::from_iter(ids.filter(|id| !needed.contains(id)));
+    let unneeded: Vec<_> = ids.filter(|id| !needed.contains(id)).collect();
     if !unneeded.is_empty() {
         repository.forget(&unneeded).await?;
     }
@@ -211,11 +213,16 @@ impl Project {
     ) -> io::Result<Option<ReleasePoint>> {
         let state = self.state();
         let mut subjects = Vec::new();
-        for subject in
-            BTreeSet::from_iter(claims).into_iter().filter_map(|name| self.subject(&state, name))
+        for subject in claims
+            .iter()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .filter_map(|name| self.subject(&state, name))
         {
             let coverage = run::coverage(&self.backups, &state, &subject.claim).await;
-            subjects.extend((coverage == Coverage::Missing).then_some(subject));
+            if coverage == Coverage::Missing {
+                subjects.push(subject);
+            }
         }
         if subjects.is_empty() || clones::is_drill(&state, &self.namespace) {
             return Ok(None);
@@ -228,14 +235,14 @@ impl Project {
                 points.password = hex::encode(rand::random::<[u8; 24]>());
                 points.repository_name = format!("points-{:016x}", rand::random::<u64>());
             }
-            let used = Vec::from_iter(subjects.iter().map(|one| location(points, &one.node)));
+            let used: Vec<_> = subjects.iter().map(|one| location(points, &one.node)).collect();
             points.untidy.extend(used);
             Vec::new()
         };
         let untidy = self.read(&state)?.untidy;
         let points = self.change(intent).await?;
         let mut point = ReleasePoint { before, time: now().rfc3339(), claims: BTreeMap::new() };
-        for node in BTreeSet::from_iter(subjects.iter().map(|one| one.node.clone())) {
+        for node in subjects.iter().map(|one| one.node.clone()).collect::<BTreeSet<_>>() {
             let location = location(&points, &node);
             let repository = self.backups.open_points(&points, &location, true).await?;
             for subject in subjects.iter().filter(|one| one.node == node) {

@@ -74,7 +74,7 @@ fn due(state: &State, now: Millis) -> HashMap<Queue, Vec<Job>> {
     schedules.retain(|one| one.is_due(now));
     schedules.sort_by_key(|one| one.due(now));
     let runs = schedules.into_iter().map(|one| Job::Schedule(one.name));
-    let mut queues = HashMap::from([(Queue::Schedules, Vec::from_iter(runs))]);
+    let mut queues = HashMap::from([(Queue::Schedules, runs.into_iter().collect::<Vec<_>>())]);
     let drills = policy::drill::due(state, now).map(|(namespace, _)| Job::Drill(namespace.into()));
     queues.insert(Queue::Drills, drills.collect());
     let untidy = policy::release_points::all(state).filter(|one| one.needs_cleaning(state, now));

@@ -88,9 +88,10 @@ pub(super) async fn serve(
 
 impl Project {
     async fn perform(&self, step: ReleaseData) -> io::Result<Value> {
-        let _turn = match matches!(step, ReleaseData::List) {
-            true => None,
-            false => Some(self.backups.turns.take(&self.namespace).await),
+        let _turn = if matches!(step, ReleaseData::List) {
+            None
+        } else {
+            Some(self.backups.turns.take(&self.namespace).await)
         };
         let clone = clone::Request::temporary("rehearsal", &self.namespace, REHEARSAL_LIFE);
         Ok(match step {

@@ -74,7 +74,7 @@ pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
 fn images_of(state: &State, objects: &[&Object], schedule: &Schedule) -> Vec<Record> {
     let of =
         |one: &&Object| pod_template(one.kind()).map(|at| images::of_template(&one.to_value(), at));
-    let used = Vec::from_iter(objects.iter().filter_map(of).flatten());
+    let used: Vec<_> = objects.iter().filter_map(of).flatten().collect();
     let is_included = |record: &Record| {
         used.contains(&record.canonical())
             || schedule.images == Images::All
@@ -202,12 +202,13 @@ impl Runner<'_> {
         let access = Access { repository: self.schedule.to.clone(), password };
         // A repository that has disappeared, as when its disk is not mounted, must not be replaced unnoticed.
         let is_new = self.stored.status.is_new();
-        self.backups.open(&access, is_new).await.map_err(|error| match error.kind() == io::ErrorKind::NotFound && !is_new {
-            true => io::Error::other(format!(
+        self.backups.open(&access, is_new).await.map_err(|error| if error.kind() == io::ErrorKind::NotFound && !is_new {
+io::Error::other(format!(
                 "{error}; if it is lost, create a new one with `skiff backup schedule {name} --to {}`", access.repository
-            )),
-            false => error,
-        })
+            ))
+} else {
+error
+})
     }
 
     /// Stores the objects. Returns the backup so far, and the claims that it lacks.
@@ -237,7 +238,9 @@ impl Runner<'_> {
         for claim in all {
             let state = coverage(self.backups, &state, &claim).await;
             backup.claims.insert(name_of(claim.key()), Claim { state, data: None });
-            claims.extend((state == Coverage::Missing).then_some(claim));
+            if state == Coverage::Missing {
+                claims.push(claim);
+            }
         }
         // A slow hook must not delay the claims that have none.
         claims.sort_by_cached_key(|claim| {
@@ -295,8 +298,10 @@ impl Runner<'_> {
         let progress = self.step("Backing up the control plane");
         let state = self.backups.transfer.store.state_at();
         let pieces = crate::backup::pieces(&self.backups.pki, false, &state)?;
-        let file =
-            tokio::task::spawn_blocking(|| Bytes::from(Vec::from_iter(pieces).concat())).await?;
+        let file = tokio::task::spawn_blocking(|| {
+            Bytes::from(pieces.into_iter().collect::<Vec<_>>().concat())
+        })
+        .await?;
         let labels = backup.labels_of_part(CONTROL_PLANE_OF);
         let store = |new| repository.store_blob(new, CONTROL_PLANE_FILE, file.clone(), &progress);
         add_snapshot(backup, "/control-plane", labels, &progress, store).await
@@ -309,8 +314,7 @@ impl Runner<'_> {
         claim: &Object,
     ) -> io::Result<()> {
         let name = name_of(claim.key());
-        let volume = bound_volume(&self.state(), &claim.to_value()).cloned();
-        let volume = volume.ok_or_else(|| {
+        let volume = bound_volume(&self.state(), &claim.to_value()).cloned().ok_or_else(|| {
             io::Error::other("it has no volume: it was deleted, or its restore is unfinished")
         })?;
         let pods = contents::running_users(&self.state(), claim.key());

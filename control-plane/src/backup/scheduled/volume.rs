@@ -71,17 +71,19 @@ pub(super) async fn perform(transfer: &Transfer, job: &VolumeJob) -> Duration {
 }
 
 fn backup_retry(error: &io::Error) -> Duration {
-    match error.get_ref().is_some_and(|cause| cause.is::<Discarded>()) {
-        true => DISCARDED_RETRY,
-        false => BACKUP_RETRY,
+    if error.get_ref().is_some_and(|cause| cause.is::<Discarded>()) {
+        DISCARDED_RETRY
+    } else {
+        BACKUP_RETRY
     }
 }
 
 /// The delay until a volume is measured again.
 fn measure_interval(took: Duration, has_alerts: bool) -> Duration {
-    match has_alerts {
-        true => (took * PAUSE_FACTOR).clamp(MEASURE_FOR_ALERTS, MEASURE_EVERY),
-        false => MEASURE_EVERY,
+    if has_alerts {
+        (took * PAUSE_FACTOR).clamp(MEASURE_FOR_ALERTS, MEASURE_EVERY)
+    } else {
+        MEASURE_EVERY
     }
 }
 

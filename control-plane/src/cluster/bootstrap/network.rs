@@ -156,9 +156,8 @@ fn slices(
     first: u16,
     stamper: &mut Stamper,
 ) -> Vec<Write> {
-    let name = |port: u16| match port == first {
-        true => API_SERVICE.1.to_owned(),
-        false => format!("{}-{port}", API_SERVICE.1),
+    let name = |port: u16| {
+        if port == first { API_SERVICE.1.to_owned() } else { format!("{}-{port}", API_SERVICE.1) }
     };
     let mut wanted: BTreeMap<String, (u16, &[Ipv4Addr])> =
         reached.iter().map(|(port, ips)| (name(*port), (*port, ips.as_slice()))).collect();
@@ -204,9 +203,10 @@ fn endpoints(
     // The EndpointSlices are written directly, so mirroring is not needed.
     draft = draft.with_meta("labels", json!({SKIP_MIRROR: "true"}));
     if let Value::Object(fields) = &mut draft.value {
-        match subsets.is_empty() {
-            true => fields.remove("subsets"),
-            false => fields.insert("subsets".into(), subsets.into()),
+        if subsets.is_empty() {
+            fields.remove("subsets")
+        } else {
+            fields.insert("subsets".into(), subsets.into())
         };
     }
     draft
@@ -254,9 +254,11 @@ mod tests {
         let spelled = slices.map(|slice| {
             let value = slice.to_value();
             Kind::EndpointSlice.schema().conform(&mut value.clone()).unwrap();
-            let all = value["endpoints"].as_array().unwrap().iter();
-            let ips =
-                all.map(|endpoint| format!(" {}", endpoint["addresses"][0].as_str().unwrap()));
+            let ips = value["endpoints"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|endpoint| format!(" {}", endpoint["addresses"][0].as_str().unwrap()));
             let port = &value["ports"][0]["port"];
             format!("{}:{port}{}", slice.key().name, ips.collect::<String>())
         });

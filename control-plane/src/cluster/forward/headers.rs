@@ -140,9 +140,9 @@ mod tests {
     use super::*;
 
     fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
-        let lines = lines.iter();
-        let lines =
-            lines.map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()));
+        let lines = lines
+            .iter()
+            .map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap()));
         lines.collect()
     }
 

@@ -117,8 +117,7 @@ mod tests {
     }
 
     fn with(mut status: RaftStatus, id: u64, change: impl Fn(&mut FollowerStatus)) -> RaftStatus {
-        let followers = status.followers.iter_mut();
-        followers.filter(|one| one.member == id).for_each(change);
+        status.followers.iter_mut().filter(|one| one.member == id).for_each(change);
         status
     }
 

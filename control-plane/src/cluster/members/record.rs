@@ -101,8 +101,7 @@ impl Record {
     /// The servers, keyed by id.
     #[must_use]
     pub fn members(&self) -> Members {
-        let members = self.members.iter();
-        members.map(|member| (member.id, member.clone())).collect()
+        self.members.iter().map(|member| (member.id, member.clone())).collect()
     }
 }
 

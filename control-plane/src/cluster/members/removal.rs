@@ -23,16 +23,18 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
         None | Some(Role::Learner) => return Ok(()),
         Some(Role::Leader | Role::Voter) => {}
     }
-    let others = status.voters.iter().copied().filter(|other| *other != id);
-    let others: Vec<u64> = others.collect();
+    let others: Vec<u64> = status.voters.iter().copied().filter(|other| *other != id).collect();
     if others.is_empty() {
         return Err(format!(
             "{} is the last voter and cannot be removed; add another server first with `skiff cluster add`",
             name(id)
         ));
     }
-    let unreachable = others.iter().filter(|other| !is_active(status, **other));
-    let unreachable: Vec<String> = unreachable.map(|other| name(*other)).collect();
+    let unreachable: Vec<String> = others
+        .iter()
+        .filter(|other| !is_active(status, **other))
+        .map(|other| name(*other))
+        .collect();
     let alive = others.len() - unreachable.len();
     let needed = quorum(others.len());
     if alive >= needed || force {

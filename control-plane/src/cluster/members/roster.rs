@@ -68,8 +68,7 @@ impl Roster {
         let mut sources = lock(&self.0.sources);
         let before = std::mem::replace(&mut sources.listed, members.clone());
         sources.moved.retain(|id, _| {
-            let entries = before.get(id).zip(members.get(id));
-            entries.is_some_and(|(old, new)| old.address == new.address)
+            before.get(id).zip(members.get(id)).is_some_and(|(old, new)| old.address == new.address)
         });
         self.publish(&sources);
     }

@@ -293,8 +293,7 @@ pub(super) async fn forward(mut request: Request<Body>, handler: Handler) -> Res
 }
 
 fn number(request: &Request<Incoming>, name: &str) -> Option<u64> {
-    let pairs = request.uri().query()?.split('&');
-    let mut values = pairs.filter_map(|pair| pair.split_once('='));
+    let mut values = request.uri().query()?.split('&').filter_map(|pair| pair.split_once('='));
     values.find(|(key, _)| *key == name)?.1.parse().ok()
 }
 

@@ -25,7 +25,7 @@ pub(super) fn append<E: From<TooLong>>(
     out.extend_from_slice(&[0; LEN_BYTES]);
     let written = write(out).and_then(|()| {
         let bytes = out.len() - begun - LEN_BYTES;
-        let len = u32::try_from(bytes).ok().filter(|_| bytes <= most);
+        let len = if bytes <= most { u32::try_from(bytes).ok() } else { None };
         len.ok_or_else(|| TooLong { bytes, most }.into())
     });
     match (written, out.get_mut(begun..begun + LEN_BYTES)) {

@@ -70,8 +70,8 @@ mod tests {
             ("an empty list", "2=b", "", vec![2], vec![]),
         ];
         for (name, dialled, list, hang_up, dial) in cases {
-            let dialled = listed(dialled).into_iter();
-            let dialled = dialled.map(|(id, member)| (id, member.address)).collect();
+            let dialled =
+                listed(dialled).into_iter().map(|(id, member)| (id, member.address)).collect();
             let found = changes(&dialled, &listed(list), 1);
             let dials: Vec<String> =
                 found.dial.iter().map(|(id, address)| format!("{id}={address}")).collect();

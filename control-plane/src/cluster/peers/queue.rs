@@ -142,8 +142,7 @@ fn encode(batch: &[Message]) -> Bytes {
 fn entry_bytes(message: &Message) -> usize {
     /// Estimated overhead of an entry in addition to its data.
     const HEAD: usize = 32;
-    let entries = message.entries.iter();
-    entries.map(|entry| entry.data.len() + HEAD).sum()
+    message.entries.iter().map(|entry| entry.data.len() + HEAD).sum()
 }
 
 #[cfg(test)]

@@ -100,8 +100,8 @@ impl Record {
         let method;
         let (action, namespace) = if let Some(about) = &self.about {
             let name = key.map(|key| &*key.name).or(about.name.as_deref());
-            let namespace = key.map(|key| &*key.namespace);
-            let namespace = namespace.or(about.namespace.as_deref()).unwrap_or("");
+            let namespace =
+                key.map(|key| &*key.namespace).or(about.namespace.as_deref()).unwrap_or("");
             let mut action = Action { name, ..about.action };
             if let Some([group, resource, part]) = self.extension.as_deref() {
                 (action.group, action.resource, action.subresource) = (group, resource, part);

@@ -113,9 +113,10 @@ impl Log {
 
     fn rotate(&self) -> io::Result<()> {
         for age in (0..=self.backups).rev().filter(|age| self.name(*age).exists()) {
-            match age == self.backups {
-                true => fs::remove_file(self.name(age))?,
-                false => fs::rename(self.name(age), self.name(age + 1))?,
+            if age == self.backups {
+                fs::remove_file(self.name(age))?
+            } else {
+                fs::rename(self.name(age), self.name(age + 1))?
             }
         }
         Ok(())

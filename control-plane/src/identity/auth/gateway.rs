@@ -41,8 +41,7 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
 
 /// Whether the Ingress lists this Secret under `spec.tls`.
 fn uses_certificate(ingress: &Ingress, certificate: &str) -> bool {
-    let mut entries = ingress.spec().tls().iter();
-    entries.any(|entry| entry.secret_name() == certificate)
+    ingress.spec().tls().iter().any(|entry| entry.secret_name() == certificate)
 }
 
 /// Name of the Ingress's basic-auth Secret.

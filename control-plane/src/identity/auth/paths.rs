@@ -178,8 +178,7 @@ fn find(method: &str, path: &str) -> Option<AllowedCallers> {
         Some(start) => path.starts_with(start),
         None => path == pattern,
     };
-    let mut rows = PATHS.iter();
-    let row = rows.find(|(of, pattern, _)| *of == method && matches(pattern))?;
+    let row = PATHS.iter().find(|(of, pattern, _)| *of == method && matches(pattern))?;
     Some(row.2)
 }
 

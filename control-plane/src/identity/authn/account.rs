@@ -101,8 +101,7 @@ pub(crate) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credent
         ("node-name", claim(Kind::Node, "name")),
         ("node-uid", claim(Kind::Node, "uid")),
     ];
-    let extra = extra.into_iter().filter(|(_, value)| !value.is_empty());
-    let extra = extra.map(|(name, value)| {
+    let extra = extra.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| {
         let key = format!("authentication.kubernetes.io/{name}");
         (key, vec![value.to_owned()])
     });

@@ -69,10 +69,13 @@ impl Oidc {
         if !config.issuer.starts_with("https://") {
             return Err("--oidc-issuer-url must begin with https://".to_owned());
         }
-        let own = config.ca_file.as_ref().map(std::fs::read_to_string);
-        let own = own.transpose().map_err(|err| format!("cannot read --oidc-ca-file: {err}"))?;
-        let roots = client::roots(own.as_deref()).filter(|roots| !roots.is_empty());
-        let roots = roots.ok_or(
+        let own = config
+            .ca_file
+            .as_ref()
+            .map(std::fs::read_to_string)
+            .transpose()
+            .map_err(|err| format!("cannot read --oidc-ca-file: {err}"))?;
+        let roots = client::roots(own.as_deref()).filter(|roots| !roots.is_empty()).ok_or(
             "no CA to verify the OIDC issuer with: pass a PEM file as --oidc-ca-file, or install \
              ca-certificates",
         )?;
@@ -156,8 +159,7 @@ impl Oidc {
             return Err(format!("the discovery document names a different issuer: {named:?}"));
         }
         let set = self.get(text(&about, "/jwks_uri")).await?;
-        let keys = items(&set, "/keys").iter();
-        Ok(keys.filter_map(PublicKey::of_jwk).collect())
+        Ok(items(&set, "/keys").iter().filter_map(PublicKey::of_jwk).collect())
     }
 
     async fn get(&self, url: &str) -> Result<Value, String> {
@@ -176,7 +178,7 @@ impl OidcConfig {
     fn omits_groups(&self, jwt: &Jwt<'_>) -> bool {
         self.groups_claim.as_deref().is_some_and(|claim| {
             let distributed = jwt.claims.get("_claim_names").and_then(|all| all.get(claim));
-            let flag = jwt.claims.get("hasgroups").filter(|_| claim == "groups");
+            let flag = if claim == "groups" { jwt.claims.get("hasgroups") } else { None };
             let is_flagged = flag.is_some_and(|flag| flag == true || flag == "true");
             jwt.texts(claim).is_empty() && (distributed.is_some() || is_flagged)
         })
@@ -210,9 +212,12 @@ impl OidcConfig {
             Some(prefix) => format!("{prefix}{name}"),
         };
         users::check_name(&user)?;
-        let groups = self.groups_claim.iter().flat_map(|claim| jwt.texts(claim));
-        let groups: Vec<String> =
-            groups.map(|group| format!("{}{group}", self.groups_prefix)).collect();
+        let groups: Vec<String> = self
+            .groups_claim
+            .iter()
+            .flat_map(|claim| jwt.texts(claim))
+            .map(|group| format!("{}{group}", self.groups_prefix))
+            .collect();
         let groups =
             groups.iter().map(String::as_str).filter(|group| users::check_name(group).is_ok());
         Ok(Credential {

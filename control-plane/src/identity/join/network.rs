@@ -21,10 +21,10 @@ pub(super) async fn describe(
 ) -> Response {
     let state = join.store.state();
     let settings = Settings::read(&state);
-    let nodes = state
+    let nodes: Vec<_> = state
         .list(Kind::Node, None)
-        .filter_map(|node| Some((node.node()?.address?, node.to_value())));
-    let nodes = Vec::from_iter(nodes);
+        .filter_map(|node| Some((node.node()?.address?, node.to_value())))
+        .collect();
     let mut network = JoinNetwork::default();
     network.ranges = vec![settings.pods.to_string(), settings.services.to_string()];
     network.is_encrypted = nodes.iter().map(|(_, node)| routing::mode(node) == "wireguard").max();

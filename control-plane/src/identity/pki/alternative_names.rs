@@ -33,9 +33,10 @@ impl FromStr for AlternativeName {
         }
         let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
         let is_valid = DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)).is_ok();
-        match is_valid {
-            true => Ok(Self::Dns(name)),
-            false => Err("must be a host name or an IP address, without a scheme or a port"),
+        if is_valid {
+            Ok(Self::Dns(name))
+        } else {
+            Err("must be a host name or an IP address, without a scheme or a port")
         }
     }
 }

@@ -78,8 +78,7 @@ impl Authorities {
 
     /// The PEM certificates of all trusted CAs, the signing CA first.
     pub(crate) fn bundle(&self) -> String {
-        let texts = self.trusted().map(|(pem, _)| pem.trim_end());
-        texts.flat_map(|pem| [pem, "\n"]).collect()
+        self.trusted().map(|(pem, _)| pem.trim_end()).flat_map(|pem| [pem, "\n"]).collect()
     }
 
     /// The CAs that extension API servers must trust. A new front-proxy CA is listed one rotation stage before its use.
@@ -148,8 +147,7 @@ impl Authorities {
     /// Finds the CA with this certificate among those whose key this server has.
     fn with_key(&self, pem: &str, dir: &Path) -> Result<Arc<Ca>, PkiError> {
         let wanted = certificate::first(pem, dir)?;
-        let mut all = self.next.iter().chain([&self.serving]);
-        let found = all.find(|ca| *ca.der() == wanted).cloned();
+        let found = self.next.iter().chain([&self.serving]).find(|ca| *ca.der() == wanted).cloned();
         found.ok_or(PkiError::MissedRotation)
     }
 }

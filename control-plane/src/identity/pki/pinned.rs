@@ -66,8 +66,7 @@ fn of_kubeconfig(pki: &Path) -> Vec<String> {
         STANDARD.decode(data.trim()).ok()
     });
     let pem = bundles.collect::<Vec<_>>().concat();
-    let certificates = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok);
-    certificates.map(|der| sha256_hex(&der)).collect()
+    CertificateDer::pem_slice_iter(&pem).map_while(Result::ok).map(|der| sha256_hex(&der)).collect()
 }
 
 #[cfg(test)]

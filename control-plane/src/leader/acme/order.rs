@@ -164,8 +164,7 @@ impl Attempt<'_> {
             }
             *self.finalized = None;
         }
-        let hosts = self.request.hosts.iter().cloned();
-        let identifiers: Vec<_> = hosts.map(Identifier::Dns).collect();
+        let identifiers: Vec<_> = self.request.hosts.iter().cloned().map(Identifier::Dns).collect();
         let mut wanted = NewOrder::new(&identifiers);
         if let Some(replaces) = self.request.replaces.clone() {
             wanted = wanted.replaces(replaces);

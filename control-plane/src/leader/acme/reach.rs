@@ -56,8 +56,7 @@ async fn resolve(host: &str) -> Vec<IpAddr> {
         return Vec::new();
     }
     let found = timeout(STEP_MAX, lookup_host((host, 0))).await;
-    let found = found.ok().and_then(Result::ok).into_iter().flatten();
-    found.map(|socket| socket.ip()).collect()
+    found.ok().and_then(Result::ok).into_iter().flatten().map(|socket| socket.ip()).collect()
 }
 
 /// Whether the leader's DNS knows the CA. Otherwise it is reached through a proxy, or has a DNS of its own.
@@ -70,8 +69,7 @@ async fn shares_dns(directory: &str) -> bool {
 fn own_addresses(lacking: &NeededCertificate) -> BTreeSet<IpAddr> {
     let status = IngressStatus::deserialize(lacking.ingress.status()).unwrap_or_default();
     let listed = status.load_balancer.and_then(|one| one.ingress);
-    let listed = listed.into_iter().flatten();
-    listed.filter_map(|one| one.ip?.parse().ok()).collect()
+    listed.into_iter().flatten().filter_map(|one| one.ip?.parse().ok()).collect()
 }
 
 /// The worst result of a certificate's names.

@@ -55,10 +55,8 @@ pub(super) fn pause(earlier: u32, why: &OrderError, remaining: Duration) -> Dura
     if matches!(why, OrderError::NotHere(_)) {
         return HOUR;
     }
-    let longest = match remaining.is_zero() {
-        true => PAUSE_MAX,
-        false => (remaining / 4).clamp(PAUSE_FIRST, DAY),
-    };
+    let longest =
+        if remaining.is_zero() { PAUSE_MAX } else { (remaining / 4).clamp(PAUSE_FIRST, DAY) };
     let backoff = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(earlier));
     let OrderError::Transient(failed) = why else {
         return backoff.min(longest);

@@ -81,8 +81,10 @@ impl Settings {
             return Ok(None);
         };
         let wrong = |why| invalid(&format!("{EXTERNAL_ACCOUNT}: Secret {} {why}", key.name));
-        let secret = state.get(key).map(Object::to_value);
-        let secret = secret.ok_or_else(|| wrong("does not exist in kube-system"))?;
+        let secret = state
+            .get(key)
+            .map(Object::to_value)
+            .ok_or_else(|| wrong("does not exist in kube-system"))?;
         let field = |name| {
             let text = secret_text(&secret, name)?;
             Some(text.trim().to_owned()).filter(|text| !text.is_empty())

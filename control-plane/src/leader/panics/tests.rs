@@ -22,7 +22,7 @@ const CONTROLLER: Controller = Controller {
     wakes: |_, change| vec![change.key().clone()],
     resync: |state| state.list(Kind::Pod, None).map(|pod| pod.key().clone()).collect(),
     reconcile: |state, key, _| Reconciliation {
-        writes: Vec::from_iter(state.get(key).map(Write::remove)),
+        writes: state.get(key).map(Write::remove).into_iter().collect(),
         requeue_at: None,
     },
 };
@@ -163,7 +163,7 @@ async fn a_loop_restarts_alone_and_with_back_off_until_it_works() {
     }
     for (seconds, counts) in [(1, vec![3]), (9, vec![5]), (60, vec![])] {
         sleep(Duration::from_secs(seconds)).await;
-        assert_eq!(Vec::from_iter(panics.list().iter().map(|one| one.count)), counts);
+        assert_eq!(panics.list().iter().map(|one| one.count).collect::<Vec<_>>(), counts);
     }
     assert_eq!(STARTS.each_ref().map(|starts| starts.load(Ordering::Relaxed)), [1, 6]);
 }

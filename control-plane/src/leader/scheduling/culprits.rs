@@ -25,10 +25,10 @@ pub(super) fn find(state: &State, schedule: Schedule) -> BTreeMap<Key, Panic> {
             workloads.entry(owner).or_default().push(pod.key().clone());
         }
     }
-    let workloads = Vec::from_iter(workloads.into_values());
-    let pending = BTreeSet::from_iter(workloads.concat());
+    let workloads: Vec<_> = workloads.into_values().collect();
+    let pending: BTreeSet<_> = workloads.concat().into_iter().collect();
     let trial = |some: &[Vec<Key>]| {
-        let tried = BTreeSet::from_iter(some.concat());
+        let tried: BTreeSet<_> = some.concat().into_iter().collect();
         catch(|| {
             let mut cluster = Cluster::without(state, &pending - &tried);
             // A pass takes at least `BATCH` pods.
@@ -38,7 +38,8 @@ pub(super) fn find(state: &State, schedule: Schedule) -> BTreeMap<Key, Panic> {
         })
     };
     let mut culprits = BTreeMap::new();
-    let mut suspects = VecDeque::from_iter(trial(&[]).is_ok().then_some(workloads.as_slice()));
+    let mut suspects: VecDeque<_> =
+        trial(&[]).is_ok().then_some(workloads.as_slice()).into_iter().collect();
     let mut splits = 0;
     while let Some(some) = suspects.pop_front() {
         let Err(panic) = trial(some) else { continue };

@@ -81,7 +81,7 @@ async fn sources(
     let record: Record = read(&crate::http::body::read(body).await?)?;
     let state = cluster.store.state();
     let others = images::ready_nodes(&state).map(|node| &*node.key().name);
-    let mut asked = std::collections::BTreeSet::from_iter(others.take(ASKED_MAX));
+    let mut asked: std::collections::BTreeSet<_> = others.take(ASKED_MAX).collect();
     asked.extend(images::holders(&state, &record).take(ASKED_MAX));
     let question = json!(record);
     let answers = asked

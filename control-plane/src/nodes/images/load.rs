@@ -170,7 +170,7 @@ impl ImageLoader {
         for Delivery { node, outcome } in &deliveries.nodes {
             if let Outcome::Images(names) = outcome {
                 loaded += 1;
-                for name in std::collections::BTreeSet::from_iter(names) {
+                for name in names.iter().collect::<std::collections::BTreeSet<_>>() {
                     holders.entry(name).or_default().push(node);
                 }
             }

@@ -283,8 +283,7 @@ impl Gateways {
     /// this.
     pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> PublishedChallenges {
         let count = |registry: &GatewayRegistry| -> BTreeMap<_, _> {
-            let all = registry.latest.iter();
-            all.map(|(named, last)| (named.clone(), last.reports)).collect()
+            registry.latest.iter().map(|(named, last)| (named.clone(), last.reports)).collect()
         };
         let posted = PublishedChallenges(self.clone());
         let before = {
@@ -377,7 +376,7 @@ mod tests {
         );
         let ages = |later| {
             let found = gateways.failures(&State::default(), now + later);
-            Vec::from_iter(found.iter().map(|(_, record)| record.last_millis_ago))
+            found.iter().map(|(_, record)| record.last_millis_ago).collect::<Vec<_>>()
         };
         assert_eq!(ages(Duration::from_secs(2)), [2500]);
         assert!(ages(REPORT_EXPIRY).is_empty());

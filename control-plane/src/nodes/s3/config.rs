@@ -63,9 +63,10 @@ impl Settings {
             .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))
             .ok_or("AWS_ENDPOINT_URL must begin with https:// or http://")?;
         let key = encode(key).replace("%2F", "/");
-        Ok(match self.is_virtual_hosted(host, bucket)? {
-            true => format!("{scheme}://{bucket}.{host}/{key}"),
-            false => format!("{scheme}://{host}/{}/{key}", encode(bucket)),
+        Ok(if self.is_virtual_hosted(host, bucket)? {
+            format!("{scheme}://{bucket}.{host}/{key}")
+        } else {
+            format!("{scheme}://{host}/{}/{key}", encode(bucket))
         })
     }
 

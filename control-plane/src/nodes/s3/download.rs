@@ -82,7 +82,9 @@ impl Download {
 
     async fn open(&mut self, retries: &mut Retries) -> Result<(), AttemptError> {
         let mut get = call(Method::GET, "");
-        if let Some(etag) = self.etag.clone().filter(|_| self.received > 0) {
+        if let Some(etag) = self.etag.clone()
+            && self.received > 0
+        {
             let range = format!("bytes={}-", self.received);
             get.headers = vec![("if-match", etag), ("range", range)];
         }
@@ -113,11 +115,10 @@ fn check_resumed(headers: &HeaderMap, etag: Option<&str>, from: u64) -> Result<(
         return Err(REPLACED);
     }
     let range = header(headers, "content-range").unwrap_or_default();
-    match range.starts_with(&format!("bytes {from}-")) {
-        true => Ok(()),
-        false => Err(
-            "the download was interrupted, and the server does not support resuming it with Range",
-        ),
+    if range.starts_with(&format!("bytes {from}-")) {
+        Ok(())
+    } else {
+        Err("the download was interrupted, and the server does not support resuming it with Range")
     }
 }
 

@@ -107,8 +107,9 @@ fn printable(text: &str) -> String {
 
 /// Suggests a setting that fixes the error. It does not name the Secret, which a failed `--s3-from-env` removes.
 fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<String> {
-    let region = header(&head.headers, "x-amz-bucket-region").map(str::to_owned);
-    let region = region.or_else(|| xml::element(body, "Region"));
+    let region = header(&head.headers, "x-amz-bucket-region")
+        .map(str::to_owned)
+        .or_else(|| xml::element(body, "Region"));
     let region = region.filter(|region| !region.is_empty() && region != settings.region());
     // Some servers include their region in every error, so also check the error code.
     let is_misdirected = head.status.is_redirection()

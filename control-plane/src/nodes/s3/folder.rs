@@ -147,9 +147,10 @@ fn parse_page(
             xml::element(object, "Size")?.parse().ok()?,
         );
     }
-    match xml::element(page, "IsTruncated")?.parse().ok()? {
-        true => xml::element(page, "NextContinuationToken").map(Some),
-        false => Some(None),
+    if xml::element(page, "IsTruncated")?.parse().ok()? {
+        xml::element(page, "NextContinuationToken").map(Some)
+    } else {
+        Some(None)
     }
 }
 

@@ -20,9 +20,10 @@ pub(crate) struct Dialect {
 impl Dialect {
     /// The frame of a message to the client.
     pub(super) fn frame(self, (channel, data): (u8, Bytes)) -> Vec<u8> {
-        match self.is_base64 {
-            true => Server.text(format!("{channel}{}", STANDARD.encode(data)).as_bytes()),
-            false => Server.on_channel((channel, data)),
+        if self.is_base64 {
+            Server.text(format!("{channel}{}", STANDARD.encode(data)).as_bytes())
+        } else {
+            Server.on_channel((channel, data))
         }
     }
 

@@ -61,8 +61,7 @@ async fn list(
     let volumes = state.list(Kind::PersistentVolume, None).filter(|volume| {
         volume.meta().created > begins || bound_claim(&state, &volume.parse()).is_some()
     });
-    let items = volumes.filter_map(|volume| summary(&volume.parse(), namespace));
-    let items = Vec::from_iter(items);
+    let items: Vec<_> = volumes.filter_map(|volume| summary(&volume.parse(), namespace)).collect();
     let mut points = points::in_namespace(&state, namespace);
     points.retain(|point| begins == Millis(0) || Millis::parse(&point.taken) > Some(begins));
     Ok(response::ok(&json!({"items": items, "restorePoints": points})))
@@ -78,14 +77,19 @@ fn summary(volume: &PersistentVolume, namespace: &str) -> Option<Value> {
     if owner.is_empty() || !(namespace.is_empty() || namespace == owner) {
         return None;
     }
-    let annotations = SHOWN.map(|key| (key, annotation(volume, key))).into_iter();
-    let annotations: Value = annotations.filter(|(_, text)| !text.is_empty()).collect();
+    let annotations: Value = SHOWN
+        .map(|key| (key, annotation(volume, key)))
+        .into_iter()
+        .filter(|(_, text)| !text.is_empty())
+        .collect();
     let source = ["csi", "local"].into_iter().filter(|_| data_name(volume).is_some());
-    let spec = ["capacity", "claimRef", "nodeAffinity"].into_iter().chain(source);
-    let spec = spec.map(|field| (field, at(volume, &format!("/spec/{field}")).clone()));
+    let spec = ["capacity", "claimRef", "nodeAffinity"]
+        .into_iter()
+        .chain(source)
+        .map(|field| (field, at(volume, &format!("/spec/{field}")).clone()));
     Some(json!({
         "metadata": {"name": name(volume), "annotations": annotations, "deletionTimestamp": volume.metadata().deletion_timestamp_json()},
-        "spec": Value::from_iter(spec),
+        "spec": spec.into_iter().collect::<Value>(),
     }))
 }
 

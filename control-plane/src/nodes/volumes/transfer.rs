@@ -267,8 +267,8 @@ async fn protect_previous(object: Arc<S3Object>, new: Arc<Mutex<Trailer>>) -> io
 
 pub(crate) fn bucket_settings(store: &Store) -> Settings {
     let key = Key::new(Kind::Secret, "kube-system", SECRET);
-    let secret = store.state().get(&key).map(skiff_api::Object::parse::<Secret>);
-    let secret = secret.unwrap_or_default();
+    let secret =
+        store.state().get(&key).map(skiff_api::Object::parse::<Secret>).unwrap_or_default();
     let entries = secret.data().entries().filter_map(|(name, value)| {
         let value = STANDARD.decode(value.as_str()?).ok()?;
         Some((name.to_owned(), String::from_utf8_lossy(&value).into()))

@@ -161,8 +161,10 @@ fn on_own_thread<T: Send + 'static>(
 
 fn join<T>(thread: thread::JoinHandle<Result<T, CheckpointError>>) -> Result<T, CheckpointError> {
     thread.join().unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
+        let text = panic
+            .downcast_ref::<String>()
+            .cloned()
+            .or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
         Err(CheckpointError::Panicked(text.unwrap_or_default()))
     })
 }

@@ -223,7 +223,9 @@ impl Inner {
         let dirty = std::mem::take(&mut contents.dirty_sectors);
         for sector in dirty {
             let survives = self.choose(2) == 0;
-            if let Some(contents) = self.files.get_mut(file).filter(|_| survives) {
+            if let Some(contents) = self.files.get_mut(file)
+                && survives
+            {
                 contents.keep_sector(sector);
             }
         }

@@ -124,8 +124,8 @@ impl Segments {
     /// Oldest first.
     pub(super) fn paths(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let mut paths =
-            Vec::from_iter(entries.map(|entry| entry.path()).filter(|path| number(path).is_some()));
+        let mut paths: Vec<_> =
+            entries.map(|entry| entry.path()).filter(|path| number(path).is_some()).collect();
         paths.sort();
         paths
     }
@@ -133,9 +133,11 @@ impl Segments {
     /// Deletes the segments that exceed a limit, and what an interrupted rewrite has left.
     pub(super) fn prune(&mut self) {
         drop(fs::remove_file(self.dir.join(TEMPORARY)));
-        let files = Vec::from_iter(
-            self.paths().into_iter().filter_map(|path| Some((fs::metadata(&path).ok()?, path))),
-        );
+        let files: Vec<_> = self
+            .paths()
+            .into_iter()
+            .filter_map(|path| Some((fs::metadata(&path).ok()?, path)))
+            .collect();
         let mut total: u64 = files.iter().map(|(file, _)| file.len()).sum();
         let free = Space::of(&self.dir).map_or(u64::MAX, |disk| disk.free_bytes);
         let allowed = (self.limits.bytes - self.segment_bytes())
@@ -202,7 +204,9 @@ impl Segments {
     /// Returns whether the frame was written. Logs only the first of a series of failures.
     pub(super) fn append(&mut self, frame: &Frame, key: &StorageKey) -> bool {
         let error = self.try_append(frame, key).err();
-        if let Some(error) = error.as_ref().filter(|_| !self.is_failing) {
+        if let Some(error) = error.as_ref()
+            && !self.is_failing
+        {
             tracing::warn!(%error, dir = %self.dir.display(), "cannot write the journal; history and undo may lose changes");
         }
         self.is_failing = error.is_some();

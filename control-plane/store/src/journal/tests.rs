@@ -116,10 +116,9 @@ async fn an_erased_version_leaves_the_files_and_nothing_else_does() {
     let holders = || {
         let frames = files(dir.path())
             .into_iter()
-            .flat_map(|path| segments::read(&path, &StorageKey::simulated(1)));
-        let frames =
-            frames.filter(|frame| String::from_utf8_lossy(&frame.entries).contains("hunter2"));
-        Vec::from_iter(frames.map(|frame| frame.end.revision.0))
+            .flat_map(|path| segments::read(&path, &StorageKey::simulated(1)))
+            .filter(|frame| String::from_utf8_lossy(&frame.entries).contains("hunter2"));
+        frames.map(|frame| frame.end.revision.0).collect::<Vec<_>>()
     };
     let age = || fs::metadata(&files(dir.path())[0]).unwrap().modified().unwrap();
     let before = age();

@@ -175,8 +175,7 @@ fn read_frame(location: &FrameLocation, codec: &Codec) -> Result<Vec<Entry>, Log
         let source = std::io::Error::other(format!("the frame at byte {offset} is damaged"));
         LogError::read(path, source)
     };
-    let items = items.ok_or_else(damaged)?.into_iter();
-    let entries = items.filter_map(|item| match item {
+    let entries = items.ok_or_else(damaged)?.into_iter().filter_map(|item| match item {
         Item::Entry(entry) => Some(entry),
         Item::HardState(_) | Item::Base(_) => None,
     });

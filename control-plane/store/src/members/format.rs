@@ -32,8 +32,7 @@ impl Default for Formats {
 #[must_use]
 pub fn write_format(members: &Members) -> u16 {
     // An earlier format is only a stored entry, which its server replaces when it starts.
-    let newest = members.values().map(|member| member.format.max(FORMAT_OLDEST));
-    newest.min().unwrap_or(FORMAT)
+    members.values().map(|member| member.format.max(FORMAT_OLDEST)).min().unwrap_or(FORMAT)
 }
 
 /// Checks that a server that supports `formats` can be a member of the cluster.

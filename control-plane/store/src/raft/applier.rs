@@ -197,8 +197,7 @@ impl Applier {
 
     /// Bytes of entries to apply between two checkpoints.
     fn checkpoint_interval(&self) -> u64 {
-        let size = self.checkpoint_status.bytes();
-        size.saturating_mul(BYTES_PER_BYTE).max(self.checkpoint_bytes)
+        self.checkpoint_status.bytes().saturating_mul(BYTES_PER_BYTE).max(self.checkpoint_bytes)
     }
 
     fn try_again_soon(&mut self) {

@@ -278,12 +278,15 @@ impl Running {
         }
         let space = self.driver.view.space();
         let mut unwritten = node.unwritten_bytes();
-        let fitting = self.waiting.iter().take_while(|one| {
-            unwritten += one.bytes.len() as u64;
-            // Count each byte twice: a frame that does not fit wastes up to its own size at the end of a segment.
-            2 * unwritten + LOG_RESERVE_BYTES <= space.bytes
-        });
-        let fitting = fitting.count();
+        let fitting = self
+            .waiting
+            .iter()
+            .take_while(|one| {
+                unwritten += one.bytes.len() as u64;
+                // Count each byte twice: a frame that does not fit wastes up to its own size at the end of a segment.
+                2 * unwritten + LOG_RESERVE_BYTES <= space.bytes
+            })
+            .count();
         let proposals: Vec<_> = self.waiting.drain(..fitting).collect();
         if !proposals.is_empty() {
             node.propose(proposals);

@@ -73,8 +73,7 @@ impl Reads {
         self.last_context += 1;
         round.sent_at = now;
         let [member, incarnation] = self.origin;
-        let context = [member, incarnation, self.last_context].map(u64::to_be_bytes);
-        let context = context.concat();
+        let context = [member, incarnation, self.last_context].map(u64::to_be_bytes).concat();
         round.contexts.push(context.clone());
         Some(context)
     }

@@ -124,7 +124,7 @@ impl Shared {
     /// The term in which this member is the leader, once it has applied all entries of earlier terms.
     pub(crate) fn leads_in(&self) -> Option<u64> {
         let elected = self.elected();
-        elected.term.filter(|_| elected.ready)
+        if elected.ready { elected.term } else { None }
     }
 
     /// Whether this member is the leader and the only voter.

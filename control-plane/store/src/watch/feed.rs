@@ -170,7 +170,7 @@ mod tests {
     fn a_change_stays_until_each_reader_has_read_it_or_left() {
         let (feed, changes) = (Arc::<Feed>::default(), changes(3));
         let read = |reader: &mut Reader| {
-            Vec::from_iter(std::iter::from_fn(|| Some(reader.try_next()?.revision.0)))
+            std::iter::from_fn(|| Some(reader.try_next()?.revision.0)).collect::<Vec<_>>()
         };
         let (mut early, mut stalled) = (feed.subscribe(9), feed.subscribe(9));
         feed.send(&changes[0]);

@@ -26,8 +26,7 @@ impl Counts {
     /// The total number of responses.
     #[must_use]
     pub fn requests(&self) -> u64 {
-        let counts = self.latency.values();
-        counts.fold(0, |sum, count| sum.saturating_add(*count))
+        self.latency.values().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
     /// Adds `more` to these counts.

@@ -112,8 +112,11 @@ fn complete(schema: &Value, value: &mut Value, is_resource: bool, added: &mut us
                 }
             }
             fields.retain(|name, value| {
-                let schema = field_schema(schema, name)
-                    .filter(|_| !is_resource || !COMMON.contains(&name.as_str()));
+                let schema = if !is_resource || !COMMON.contains(&name.as_str()) {
+                    field_schema(schema, name)
+                } else {
+                    None
+                };
                 let Some(schema) = schema else {
                     return true;
                 };
@@ -143,7 +146,10 @@ fn default<'s>(schema: &'s Value, name: &str, added: &mut usize) -> Option<&'s V
     /// The limit on the bytes that defaulting may add, because nested defaults can grow exponentially. An object that
     /// reaches the limit is rejected as too large anyway.
     const ADDED_MAX: usize = 5 << 20;
-    let default = schema.get("default").filter(|_| *added < ADDED_MAX)?;
+    let default = schema.get("default")?;
+    if *added >= ADDED_MAX {
+        return None;
+    }
     *added += name.len() + default.to_string().len();
     Some(default)
 }

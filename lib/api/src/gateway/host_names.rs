@@ -45,14 +45,13 @@ pub fn record(namespace: &ObjectMeta) -> Record {
 /// The value of [`HOST_NAMES`]; `None` for an empty record.
 #[must_use]
 pub fn encode(record: &Record) -> Option<String> {
-    serde_json::to_string(record).ok().filter(|_| !record.is_empty())
+    if record.is_empty() { None } else { serde_json::to_string(record).ok() }
 }
 
 /// The host names of an Ingress's rules and aliases.
 #[must_use]
 pub fn names(ingress: &Ingress) -> BTreeSet<String> {
-    let hosts = rules(ingress).filter_map(host);
-    hosts.chain(aliases(ingress)).collect()
+    rules(ingress).filter_map(host).chain(aliases(ingress)).collect()
 }
 
 /// The owners of all host names.
@@ -64,9 +63,9 @@ impl Owners {
     /// copy nor a restored namespace takes a name.
     #[must_use]
     pub fn read<'a>(namespaces: impl IntoIterator<Item = &'a ObjectMeta>) -> Self {
-        let mut namespaces = Vec::from_iter(namespaces);
+        let mut namespaces: Vec<_> = namespaces.into_iter().collect();
         namespaces.sort_by_key(|one| (&one.creation_timestamp, &one.name));
-        let existing = BTreeSet::from_iter(namespaces.iter().filter_map(|one| one.name.as_ref()));
+        let existing: BTreeSet<_> = namespaces.iter().filter_map(|one| one.name.as_ref()).collect();
         let mut all = Record::new();
         for (host, ownership) in namespaces.iter().flat_map(|one| record(one)) {
             if existing.contains(&ownership.owner) {
@@ -157,7 +156,7 @@ impl Owners {
         if foreign.is_empty() {
             return;
         }
-        let kept = Vec::from_iter(aliases(ingress).filter(|name| !foreign.contains(name)));
+        let kept: Vec<_> = aliases(ingress).filter(|name| !foreign.contains(name)).collect();
         let annotations = ingress.metadata.annotations.as_mut();
         if let Some(value) = annotations.and_then(|all| all.get_mut(ALIASES)) {
             *value = kept.join(",");
@@ -245,8 +244,7 @@ fn host(rule: &IngressRule) -> Option<String> {
 
 fn aliases(ingress: &Ingress) -> impl Iterator<Item = String> {
     let text = annotation(&ingress.metadata, ALIASES).unwrap_or_default();
-    let names = text.split([',', ' ', '\n']).filter(|name| !name.is_empty());
-    names.map(str::to_ascii_lowercase)
+    text.split([',', ' ', '\n']).filter(|name| !name.is_empty()).map(str::to_ascii_lowercase)
 }
 
 fn namespace(ingress: &Ingress) -> &str {
@@ -266,18 +264,18 @@ mod tests {
     /// An Ingress from `namespace host/path…`.
     fn ingress(text: &str) -> Ingress {
         let (namespace, urls) = text.split_once(' ').unwrap();
-        let urls = Vec::from_iter(urls.split(' ').map(|url| url.split_once('/').unwrap()));
+        let urls: Vec<_> = urls.split(' ').map(|url| url.split_once('/').unwrap()).collect();
         let rules = urls.iter().map(|(host, path)| {
             json!({"host": host, "http": {"paths": [{"path": format!("/{path}"), "pathType": "Prefix", "backend": {}}]}})
         });
         let tls = urls.iter().map(|(host, _)| json!({"hosts": [host]}));
-        let spec = json!({"rules": Vec::from_iter(rules), "tls": Vec::from_iter(tls)});
+        let spec = json!({"rules": rules.into_iter().collect::<Vec<_>>(), "tls": tls.into_iter().collect::<Vec<_>>()});
         crate::typed(&json!({"metadata": {"namespace": namespace}, "spec": spec})).unwrap()
     }
 
     fn shown(ingress: &Ingress) -> String {
         let urls = routes(ingress).map(|one| format!(" {}{}", one.host, one.path));
-        format!("{}{}", namespace(ingress), String::from_iter(urls))
+        format!("{}{}", namespace(ingress), urls.into_iter().collect::<String>())
     }
 
     fn holder(name: &str, year: u16, record: &Value) -> ObjectMeta {
@@ -351,7 +349,7 @@ mod tests {
         for (name, all, expected) in cases {
             let all = all.iter().map(|text| ingress(text)).collect();
             let served = shared_with_blog().restrict(all);
-            assert_eq!(Vec::from_iter(served.iter().map(shown)), expected, "{name}");
+            assert_eq!(served.iter().map(shown).collect::<Vec<_>>(), expected, "{name}");
         }
     }
 

@@ -69,8 +69,7 @@ mod tests {
         ];
         for (annotations, expected) in cases {
             let lookup = |name: &str| {
-                let mut all = annotations.iter();
-                all.find(|(known, _)| *known == name).map(|(_, value)| *value)
+                annotations.iter().find(|(known, _)| *known == name).map(|(_, value)| *value)
             };
             assert_eq!(login_secret("shop", lookup), expected, "{annotations:?}");
         }

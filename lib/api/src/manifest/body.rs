@@ -50,9 +50,10 @@ impl RequestBody {
             check_cost(bytes).map_err(|costly| costly.to_string())?;
             let mut duplicates = Vec::new();
             let value = yaml::parse(bytes, Version::Yaml11, Some(&mut duplicates));
-            let first_duplicate = match duplicates.is_empty() {
-                true => None,
-                false => yaml::first_duplicate(bytes, Version::Yaml11),
+            let first_duplicate = if duplicates.is_empty() {
+                None
+            } else {
+                yaml::first_duplicate(bytes, Version::Yaml11)
             };
             value
                 .map(|value| Self { value, duplicates, first_duplicate })

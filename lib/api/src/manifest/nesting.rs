@@ -63,7 +63,9 @@ pub(super) fn tokens(text: &[u8]) -> impl Iterator<Item = Token<'_>> {
     std::iter::from_fn(move || {
         scanner.skip_space();
         let Scanner { at: start, line, column, .. } = scanner;
-        scanner.token().then_some(())?;
+        if !scanner.token() {
+            return None;
+        }
         Some(Token { text: text.get(start..scanner.at)?.trim_ascii_end(), start, line, column })
     })
 }

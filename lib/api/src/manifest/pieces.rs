@@ -138,8 +138,7 @@ fn number(placeholder: &Value) -> Option<usize> {
 fn expand(value: &mut Value, pieces: &mut [Option<Piece>], depth: usize) -> Option<()> {
     let below = Some(depth + 1).filter(|below| *below <= DEPTH_MAX)?;
     if let Value::Object(fields) = value {
-        let mut values = fields.values_mut();
-        return values.try_for_each(|value| expand(value, pieces, below));
+        return fields.values_mut().try_for_each(|value| expand(value, pieces, below));
     }
     let Value::Array(items) = value else {
         return Some(());
@@ -158,8 +157,7 @@ fn expand(value: &mut Value, pieces: &mut [Option<Piece>], depth: usize) -> Opti
         }
         *items = all;
     }
-    let mut items = items.iter_mut();
-    items.try_for_each(|item| expand(item, pieces, below))
+    items.iter_mut().try_for_each(|item| expand(item, pieces, below))
 }
 
 #[cfg(test)]

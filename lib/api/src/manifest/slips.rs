@@ -66,7 +66,9 @@ pub fn warnings(file: &str, text: &str) -> Vec<String> {
     const WARNINGS_MAX: usize = 16;
     let mut found = Vec::new();
     let mut all = tokens(text.as_bytes()).peekable();
-    while let Some(token) = all.next().filter(|_| found.len() < WARNINGS_MAX) {
+    while let Some(token) = all.next()
+        && found.len() < WARNINGS_MAX
+    {
         if let Ok(key) = str::from_utf8(token.text)
             && let Some(value) = parse_bool(key)
             && all.peek().is_some_and(|next| next.text == b":")

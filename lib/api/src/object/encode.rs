@@ -69,7 +69,9 @@ fn write_value(value: &Value, out: &mut Vec<u8>) -> Result<(), serde_json::Error
         Value::Array(items) => {
             out.push(b'[');
             for (index, item) in items.iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
+                if index > 0 {
+                    out.push(b',');
+                }
                 write_value(item, out)?;
             }
             out.push(b']');
@@ -77,7 +79,9 @@ fn write_value(value: &Value, out: &mut Vec<u8>) -> Result<(), serde_json::Error
         Value::Object(fields) => {
             out.push(b'{');
             for (index, (name, field)) in fields.iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
+                if index > 0 {
+                    out.push(b',');
+                }
                 write_text(name, out)?;
                 out.push(b':');
                 write_value(field, out)?;

@@ -55,8 +55,7 @@ impl Type<'_> {
             return None;
         }
         let letters = name.replace(['-', '_'], "");
-        let mut fields = self.fields().iter();
-        let field = fields.find(|field| field.name.eq_ignore_ascii_case(&letters))?;
+        let field = self.fields().iter().find(|field| field.name.eq_ignore_ascii_case(&letters))?;
         Some(field.name.to_string())
     }
 }

@@ -94,8 +94,9 @@ fn unsupported_pod_fields_cause_warnings() {
         ),
     ];
     for (name, spec, expected) in cases {
-        let said = unmet(&spec, "spec").into_iter();
-        let said = said.map(|unmet| unmet.path + if unmet.is_refused { "!" } else { "" });
+        let said = unmet(&spec, "spec")
+            .into_iter()
+            .map(|unmet| unmet.path + if unmet.is_refused { "!" } else { "" });
         assert_eq!(said.collect::<Vec<_>>().join(" "), expected, "{name}");
     }
 }

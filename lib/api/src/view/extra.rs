@@ -33,8 +33,7 @@ fn last_exit(pod: &Value) -> Option<Millis> {
         statuses.flat_map(|one| ["state", "lastState"].map(|state| field(one, state, "terminated")))
     };
     let of_init = exits("initContainerStatuses").filter(|exit| exit["reason"] != "Completed");
-    let all = of_init.chain(exits("containerStatuses"));
-    all.filter_map(|exit| time(&exit["finishedAt"])).max()
+    of_init.chain(exits("containerStatuses")).filter_map(|exit| time(&exit["finishedAt"])).max()
 }
 
 fn has_stop_notice(node: &Value) -> bool {

@@ -25,8 +25,7 @@ impl Requests {
     /// Computes the requests from a pod's spec.
     #[must_use]
     pub fn of_pod(spec: &Value) -> Self {
-        let others = other_names(spec).into_iter();
-        let others = others.map(|name| (name.into(), effective(spec, name)));
+        let others = other_names(spec).into_iter().map(|name| (name.into(), effective(spec, name)));
         Self {
             cpu_millicores: effective(spec, "cpu"),
             memory_bytes: effective(spec, "memory"),

@@ -51,8 +51,7 @@ impl History {
     #[must_use]
     pub fn is_ahead_of(&self, other: &Self) -> bool {
         let pairs = self.0.iter().flat_map(|ours| {
-            let same = other.0.iter().filter(|theirs| theirs.0 == ours.0);
-            same.map(|theirs| theirs.1.min(ours.1))
+            other.0.iter().filter(|theirs| theirs.0 == ours.0).map(|theirs| theirs.1.min(ours.1))
         });
         let common = pairs.max().unwrap_or_else(|| other.forgotten());
         self.steps().saturating_sub(common) >= Self::PROOF_STEPS.into()
@@ -60,8 +59,7 @@ impl History {
 
     /// The steps whose writers may no longer be listed.
     fn forgotten(&self) -> u64 {
-        let oldest = self.0.first().filter(|_| self.0.len() == Self::WRITERS_MAX);
-        oldest.map_or(0, |(_, steps)| *steps)
+        self.0.first().filter(|_| self.0.len() == Self::WRITERS_MAX).map_or(0, |(_, steps)| *steps)
     }
 }
 
@@ -98,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_list_from_a_node_is_cut_to_its_newest_writers() {
-        let listed = Vec::from_iter((1..=1000).map(|step| [step, step]));
+        let listed: Vec<_> = (1..=1000).map(|step| [step, step]).collect();
         let read: History = serde_json::from_value(serde_json::json!(listed)).unwrap();
         assert_eq!(read.writers().len(), History::WRITERS_MAX);
         assert_eq!(read.steps(), 1000);

@@ -94,7 +94,7 @@ pub fn data_name(volume: &Value) -> Option<&str> {
 pub fn holders(volume: &Value) -> Vec<String> {
     match Record::of(volume) {
         Some(record) => record.nodes().map(str::to_owned).collect(),
-        None => Vec::from_iter(super::node(volume).map(str::to_owned)),
+        None => super::node(volume).map(str::to_owned).into_iter().collect::<Vec<_>>(),
     }
 }
 

@@ -219,14 +219,12 @@ impl Record {
 
     /// The nodes whose copies keep no checksums.
     pub fn unchecked(&self) -> impl Iterator<Item = &str> {
-        let copies = self.copies.iter().filter(|(_, copy)| copy.is_unchecked);
-        copies.map(|(node, _)| node.as_str())
+        self.copies.iter().filter(|(_, copy)| copy.is_unchecked).map(|(node, _)| node.as_str())
     }
 
     /// The nodes whose copies are kept, because they have writes that the primary lacks.
     pub fn kept(&self) -> impl Iterator<Item = &str> {
-        let copies = self.copies.iter().filter(|(_, copy)| copy.is_kept);
-        copies.map(|(node, _)| node.as_str())
+        self.copies.iter().filter(|(_, copy)| copy.is_kept).map(|(node, _)| node.as_str())
     }
 
     /// Whether promoting the copy on `node` only confirms the primary against the kept copies.
@@ -242,8 +240,7 @@ impl Record {
         if self.is_confirmation(node) {
             return self.kept().collect();
         }
-        let holders = self.copies.keys().map(String::as_str);
-        holders.filter(|other| *other != node).collect()
+        self.copies.keys().map(String::as_str).filter(|other| *other != node).collect()
     }
 
     /// The progress of the most advanced rebuild.
@@ -288,7 +285,9 @@ impl Record {
         if self.is_confirmation(node) {
             return Ok("The writes that this copy lacks will be lost.".into());
         }
-        if let Some(good) = self.healthy().next().filter(|_| !self.is_unconfirmed) {
+        if let Some(good) = self.healthy().next()
+            && !self.is_unconfirmed
+        {
             return Err(format!(
                 "the copy on {good} is in sync, so no promotion is needed; the volume follows its pod"
             ));
@@ -309,11 +308,12 @@ impl Record {
             }
         };
         let is_partial = copy.is_partial || (copy.state == CopyState::Stale && self.is_unconfirmed);
-        Ok(match is_partial {
-            true => format!(
+        Ok(if is_partial {
+            format!(
                 "{loss} An interrupted resync may have left this copy CORRUPT; prefer a backup."
-            ),
-            false => loss,
+            )
+        } else {
+            loss
         })
     }
 }

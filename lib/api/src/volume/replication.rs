@@ -186,8 +186,7 @@ impl Placement {
 
     /// The nodes whose copies are in sync.
     pub fn in_sync(&self) -> impl Iterator<Item = &str> {
-        let copies = self.copies.iter();
-        copies.filter_map(|(node, image)| image.map(|_| node.as_str()))
+        self.copies.iter().filter_map(|(node, image)| image.map(|_| node.as_str()))
     }
 
     /// Whether `report` shows that `node` still has the in-sync image, and can serve it.

@@ -26,8 +26,7 @@ impl Environment {
     #[must_use]
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let either = |upper: &str| {
-            let mut names = [upper.to_owned(), upper.to_ascii_lowercase()].into_iter();
-            names.find_map(|name| {
+            [upper.to_owned(), upper.to_ascii_lowercase()].into_iter().find_map(|name| {
                 let value = variable(&name).filter(|value| !value.trim().is_empty())?;
                 Some((name, value))
             })

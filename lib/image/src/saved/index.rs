@@ -61,8 +61,8 @@ impl Saved {
         for image in index.manifests.iter().take(NAMES_MAX) {
             let listed = image.annotations.get(NAME);
             let listed = listed.map(|name| ImageName::parse(name).canonical());
-            let mut records = self.records.iter();
-            let Some(first) = records.find(|one| Some(one.canonical()) == listed) else {
+            let Some(first) = self.records.iter().find(|one| Some(one.canonical()) == listed)
+            else {
                 continue;
             };
             let name = first.name.clone();
@@ -90,7 +90,7 @@ impl Saved {
         }
         let manifest = document(entries.blob(variant));
         let config = manifest.config.as_ref().and_then(|one| entries.blob(one));
-        let layers = Vec::from_iter(manifest.layers.iter().map(|one| entries.blob(one).cloned()));
+        let layers: Vec<_> = manifest.layers.iter().map(|one| entries.blob(one).cloned()).collect();
         match config.filter(|_| layers.iter().all(Option::is_some)) {
             Some(config) => self.add(vec![name.to_owned()], config, layers, known),
             None => Ok(()),

@@ -89,11 +89,10 @@ pub(crate) struct SnapshotFile {
 impl NewSnapshot {
     pub(crate) fn tags(&self) -> io::Result<Vec<String>> {
         let tags = self.labels.iter().map(|(key, value)| {
-            match key.contains(['=', ',']) || value.contains(',') {
-                true => {
-                    Err(invalid(format!("the label {key}={value} cannot be a tag of a snapshot")))
-                }
-                false => Ok(format!("{key}={value}")),
+            if key.contains(['=', ',']) || value.contains(',') {
+                Err(invalid(format!("the label {key}={value} cannot be a tag of a snapshot")))
+            } else {
+                Ok(format!("{key}={value}"))
             }
         });
         [Ok(TAG.into())].into_iter().chain(tags).collect()

@@ -154,9 +154,10 @@ impl<'a> Builder<'a> {
                 if blob.kind == BlobType::Data {
                     ids.push(blob.id.0);
                 }
-                match ids.len() == IDS_MAX {
-                    true => wire::write(to, &Message::Ids, std::mem::take(&mut ids).as_flattened()),
-                    false => Ok(()),
+                if ids.len() == IDS_MAX {
+                    wire::write(to, &Message::Ids, std::mem::take(&mut ids).as_flattened())
+                } else {
+                    Ok(())
                 }
             };
             // If it is damaged, the agent sends the rest.
@@ -211,9 +212,10 @@ impl<'a> Builder<'a> {
         let file =
             self.leaf.as_mut().filter(|node| node.kind == Type::File).ok_or_else(unexpected)?;
         for id in volume::ids(ids)? {
-            let chunk = self.index.get(BlobType::Data, id)?.filter(|chunk| chunk.is_used);
-            let chunk = chunk
-                .ok_or_else(|| io::Error::other("the node refers to data that it has not sent"))?;
+            let chunk =
+                self.index.get(BlobType::Data, id)?.filter(|chunk| chunk.is_used).ok_or_else(
+                    || io::Error::other("the node refers to data that it has not sent"),
+                )?;
             let separator = if file.size == 0 { "" } else { "," };
             self.listing.write(&format!("{separator}\"{id}\""))?;
             let bytes = u64::from(chunk.blob.plain_length());

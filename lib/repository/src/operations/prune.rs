@@ -167,11 +167,16 @@ fn write_index(
         .collect();
     let mut packer = Packer::new(repository)?;
     for source in &outdated {
-        let own = kept.iter().filter(|pack| pack.listed_in == Some(*source));
-        let mut own: BTreeSet<_> = own.map(|pack| (pack.id, pack.size)).collect();
+        let mut own: BTreeSet<_> = kept
+            .iter()
+            .filter(|pack| pack.listed_in == Some(*source))
+            .map(|pack| (pack.id, pack.size))
+            .collect();
         if !own.is_empty() {
-            let packs = repository.load::<IndexFile>(Kind::Index, *source)?.packs.into_iter();
-            packs
+            repository
+                .load::<IndexFile>(Kind::Index, *source)?
+                .packs
+                .into_iter()
                 .filter(|pack| own.remove(&(pack.id, pack.size())))
                 .try_for_each(|pack| packer.list(pack))?;
         }

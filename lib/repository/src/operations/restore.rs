@@ -139,9 +139,10 @@ impl Restorer<'_> {
         self.message(&Message::Begin(node.into()))?;
         while let Some(id) = parent.next_chunk()? {
             let chunk = self.index.require(BlobType::Data, id)?;
-            match is_sparse && id == *HOLE {
-                true => self.message(&Message::Hole(chunk.blob.plain_length()))?,
-                false => self.push(Item::Chunk(chunk))?,
+            if is_sparse && id == *HOLE {
+                self.message(&Message::Hole(chunk.blob.plain_length()))?
+            } else {
+                self.push(Item::Chunk(chunk))?
             }
         }
         if let Some(subtree) = subtree {
@@ -164,25 +165,28 @@ impl Restorer<'_> {
             Item::Chunk(chunk) => self.window_bytes += u64::from(chunk.blob.length),
         }
         self.window.push(item);
-        match self.window_bytes >= WINDOW_BYTES || self.window_memory >= WINDOW_MEMORY {
-            true => self.flush(),
-            false => Ok(()),
+        if self.window_bytes >= WINDOW_BYTES || self.window_memory >= WINDOW_MEMORY {
+            self.flush()
+        } else {
+            Ok(())
         }
     }
 
     /// Downloads the window's chunks, and returns their offsets in `downloaded`.
     fn download(&self) -> io::Result<BTreeMap<Id, u64>> {
         scratch::check_space(self.repository.scratch, self.window_bytes)?;
-        let chunks = self.window.iter().filter_map(|item| match item {
-            Item::Chunk(chunk) => Some(chunk),
-            Item::Frame(_) => None,
-        });
-        let mut chunks: Vec<_> = chunks.collect();
+        let mut chunks: Vec<_> = self
+            .window
+            .iter()
+            .filter_map(|item| match item {
+                Item::Chunk(chunk) => Some(chunk),
+                Item::Frame(_) => None,
+            })
+            .collect();
         chunks.sort_unstable_by_key(|chunk| (chunk.pack, chunk.blob.offset));
         chunks.dedup_by_key(|chunk| chunk.blob.id);
         let runs: Vec<_> = chunks.chunk_by(|a, b| share_a_range(a, b)).collect();
-        let ranges = runs.iter().map(|run| self.range(run));
-        let ranges = ranges.collect::<io::Result<Vec<_>>>()?;
+        let ranges = runs.iter().map(|run| self.range(run)).collect::<io::Result<Vec<_>>>()?;
         let mut runs = runs.into_iter();
         let (mut offsets, mut offset) = (BTreeMap::new(), 0);
         self.repository.read_each(&ranges, |_, part| {

@@ -62,9 +62,12 @@ pub(crate) fn run(repository: &Repository<'_>, reads_data: bool) -> io::Result<V
         })?;
     }
     let mut trees = Trees::new(repository)?;
-    let mut found = |blob: Located| match blob.is_verified || !reads_data {
-        true => Ok(()),
-        false => Err(invalid(format!("blob {:.8} is in a damaged pack", blob.blob.id))),
+    let mut found = |blob: Located| {
+        if blob.is_verified || !reads_data {
+            Ok(())
+        } else {
+            Err(invalid(format!("blob {:.8} is in a damaged pack", blob.blob.id)))
+        }
     };
     repository.load_each::<SnapshotFile>(&snapshots, |Fetch { id, .. }, file| {
         let Some(file) = if_exists(file).transpose() else {

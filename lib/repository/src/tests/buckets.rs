@@ -25,9 +25,10 @@ fn append_only(fixture: &Fixture) -> (Fixture, Rc<Cell<usize>>) {
         if let Access::Get(Name::File(Kind::Lock, _), _) | Access::Remove(_) = access {
             counter.set(counter.get() + 1);
         }
-        match matches!(access, Access::Remove(_)) {
-            true => Err(ErrorKind::ReadOnlyFilesystem.into()),
-            false => Ok(()),
+        if matches!(access, Access::Remove(_)) {
+            Err(ErrorKind::ReadOnlyFilesystem.into())
+        } else {
+            Ok(())
         }
     });
     (client, requests)
@@ -63,7 +64,7 @@ fn a_restore_with_a_cold_cache_reads_in_batches() {
         fixture.ask::<Vec<Snapshot>>(Operation::List).unwrap();
         fixture.assert_current(&snapshots[19]);
         let expected = kinds.iter().flat_map(|kind| [(*kind, 16_usize), (*kind, 4)]);
-        assert_eq!(fixture.batches.take(), Vec::from_iter(expected));
+        assert_eq!(fixture.batches.take(), expected.into_iter().collect::<Vec<_>>());
     }
 }
 

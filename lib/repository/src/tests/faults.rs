@@ -73,9 +73,10 @@ fn a_failed_read_never_makes_data_look_unused() {
         fixture.sh(RESET);
         let (mut reads, kind) = (0.., [ErrorKind::NotFound, ErrorKind::TimedOut][step % 2]);
         let flaky = fixture.with(move |access| {
-            match matches!(access, Access::Get(..)) && reads.next() == Some(step / 2) {
-                true => Err(kind.into()),
-                false => Ok(()),
+            if matches!(access, Access::Get(..)) && reads.next() == Some(step / 2) {
+                Err(kind.into())
+            } else {
+                Ok(())
             }
         });
         drop(flaky.prune());
@@ -210,11 +211,13 @@ fn a_damaged_index_loses_nothing_and_a_damaged_snapshot_stops_pruning() {
 #[test]
 fn a_full_repository_can_be_pruned_and_a_read_only_one_restored() {
     let (fixture, snapshot) = with_garbage();
-    let full =
-        fixture.with(|access| match matches!(access, Access::Put(Name::File(Kind::Pack, _))) {
-            true => Err(ErrorKind::StorageFull.into()),
-            false => Ok(()),
-        });
+    let full = fixture.with(|access| {
+        if matches!(access, Access::Put(Name::File(Kind::Pack, _))) {
+            Err(ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
+        }
+    });
     assert_eq!(full.back_up().unwrap_err().kind(), ErrorKind::StorageFull);
     assert!(full.prune().unwrap().removed_bytes > 200_000);
     fixture.assert_restic_accepts();

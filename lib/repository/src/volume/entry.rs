@@ -73,9 +73,11 @@ impl Entry {
         if self.depth > DEPTH_MAX {
             return Err(too_deep());
         }
-        let names = if_exists(fs::read_dir(self.handle()))?.into_iter().flatten();
-        let names = names.map(|found| FileName::new(found?.file_name().into_vec()));
-        let mut names = names.collect::<io::Result<Vec<_>>>()?;
+        let mut names = if_exists(fs::read_dir(self.handle()))?
+            .into_iter()
+            .flatten()
+            .map(|found| FileName::new(found?.file_name().into_vec()))
+            .collect::<io::Result<Vec<_>>>()?;
         names.sort_unstable();
         names.dedup();
         for name in names {
@@ -124,9 +126,10 @@ impl Entry {
 
     /// The size of a regular file without its holes.
     pub(super) fn data_bytes(&self) -> u64 {
-        match self.meta.is_file() {
-            true => self.meta.len().min(self.meta.blocks().saturating_mul(512)),
-            false => 0,
+        if self.meta.is_file() {
+            self.meta.len().min(self.meta.blocks().saturating_mul(512))
+        } else {
+            0
         }
     }
 

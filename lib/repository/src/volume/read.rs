@@ -177,9 +177,10 @@ impl Reader {
     fn visit(&mut self, entry: &Entry, pass: Pass, to: &mut dyn Write) -> io::Result<()> {
         self.tick(pass, to)?;
         let failed = |error| context(format_args!("cannot back up {}", entry.shown()), &error);
-        let [first, end, has_holes, ..] = match entry.meta.is_file() {
-            true => scratch::from_value(self.content(entry, pass, to).map_err(failed)?),
-            false => [0; 8],
+        let [first, end, has_holes, ..] = if entry.meta.is_file() {
+            scratch::from_value(self.content(entry, pass, to).map_err(failed)?)
+        } else {
+            [0; 8]
         };
         if matches!(pass, Pass::Prepare { .. }) {
             return entry.children(&mut |child| self.visit(child, pass, to));
@@ -204,9 +205,10 @@ impl Reader {
         }
         let (file, first) = (entry.open()?, self.content_ids);
         let (length, has_holes) = (entry.meta.len(), entry.has_holes(&file));
-        match has_holes || chunker::is_paged(length) {
-            true => self.read_paged(&file, length, pass, to)?,
-            false => self.read_stream(&file, length, pass, to)?,
+        if has_holes || chunker::is_paged(length) {
+            self.read_paged(&file, length, pass, to)?
+        } else {
+            self.read_stream(&file, length, pass, to)?
         }
         let content = scratch::to_value(&[first, self.content_ids, has_holes.into()]);
         if version(&file.metadata()?) != before {

@@ -79,9 +79,10 @@ impl Unpacker<'_> {
             let path = handle.join(OsStr::from_bytes(node.name.bytes()));
             let failed = |error| context(format_args!("cannot restore {}", node.name), &error);
             let file = self.create(&path, &node).map_err(failed)?;
-            match node.kind == Type::Dir {
-                true => self.directory(&path, depth + 1)?,
-                false => self.content(file.as_ref(), node.is_sparse).map_err(failed)?,
+            if node.kind == Type::Dir {
+                self.directory(&path, depth + 1)?
+            } else {
+                self.content(file.as_ref(), node.is_sparse).map_err(failed)?
             }
             // After the content: a new entry changes its directory's time, and inherits its default ACL.
             set_metadata(&path, &node).map_err(failed)?;

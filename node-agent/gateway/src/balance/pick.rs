@@ -67,8 +67,9 @@ fn next_usable(
     now: Tick,
     avoid: Option<usize>,
 ) -> Option<usize> {
-    let mut all = (last..count).chain(0..last);
-    all.find(|index| avoid != Some(*index) && load(*index).ejected_until <= now)
+    (last..count)
+        .chain(0..last)
+        .find(|index| avoid != Some(*index) && load(*index).ejected_until <= now)
 }
 
 /// The effective slow-start period: `longest`, capped at the age of the oldest endpoint. Slow start therefore has no

@@ -75,7 +75,7 @@ impl Hash {
 }
 
 fn is_sha_crypt(text: &str) -> bool {
-    let fields = Vec::from_iter(text.split('$'));
+    let fields: Vec<_> = text.split('$').collect();
     let is_accepted = |rounds: &str| {
         let count = rounds.strip_prefix("rounds=").and_then(|count| count.parse().ok());
         count.is_some_and(|count| ROUNDS.contains(&count))

@@ -131,8 +131,8 @@ pub fn tls_secrets(
         for section in sections {
             let secret = section.secret_name.as_deref();
             if let Some(secret) = secret.filter(|name| !name.is_empty()) {
-                let hosts = section.hosts.iter().flatten();
-                let hosts = hosts.map(|host| host.to_ascii_lowercase()).collect();
+                let hosts =
+                    section.hosts.iter().flatten().map(|host| host.to_ascii_lowercase()).collect();
                 found.push((owner.clone(), Arc::from(secret), hosts));
             }
         }
@@ -200,15 +200,21 @@ impl Builder {
 
     fn add_rule(&mut self, of: &Parsed<'_>, rule: Rule<'_>) {
         let (mut backend, mut canary) = self.backends(of, &rule);
-        let rewrite =
-            of.read.special.rewrite_of(rule.path).filter(|_| rule.kind != PathKind::Default);
+        let rewrite = if rule.kind != PathKind::Default {
+            of.read.special.rewrite_of(rule.path)
+        } else {
+            None
+        };
         let (kind, pattern) = match self.matcher(of, &rule) {
             Ok(matcher) => matcher,
             Err(why) => {
                 self.note(&of.owner, "BadPath", why.clone());
                 // Without a route, the requests for a protected path would reach a less specific rule.
                 let is_protected = backend.is_err() || of.read.settings.access().is_some();
-                let Some(pattern) = Pattern::covering(rule.path).filter(|_| is_protected) else {
+                if !is_protected {
+                    return;
+                }
+                let Some(pattern) = Pattern::covering(rule.path) else {
                     return;
                 };
                 (backend, canary) = (Err(why.into()), None);
@@ -236,9 +242,10 @@ impl Builder {
             && kind != PathKind::Default
         {
             // Whoever may read the Event need not have access to other namespaces.
-            let older = match known.ingress.namespace == owner.namespace {
-                true => format!("the older Ingress {}", known.ingress),
-                false => "an older Ingress of another namespace".to_owned(),
+            let older = if known.ingress.namespace == owner.namespace {
+                format!("the older Ingress {}", known.ingress)
+            } else {
+                "an older Ingress of another namespace".to_owned()
             };
             let message = format!("{url} is already served by {older}");
             self.note(&owner, "DuplicateRoute", message);

@@ -63,8 +63,8 @@ pub(super) fn lenient(plain: &str) -> Option<String> {
         return None;
     }
     let slashed = plain.replace("%2F", "/").replace('\\', "/");
-    let names = slashed.split('/').map(|part| part.split(';').next().unwrap_or_default());
-    let names: Vec<&str> = names.collect();
+    let names: Vec<&str> =
+        slashed.split('/').map(|part| part.split(';').next().unwrap_or_default()).collect();
     Some(merge_slashes(Cow::Owned(names.join("/"))).into_owned())
 }
 

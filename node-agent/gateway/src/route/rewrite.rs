@@ -42,8 +42,8 @@ impl Rewrite {
         let mut text = self.target.expand(request);
         if !is_url {
             let slash = if text.starts_with('/') { "" } else { "/" };
-            text =
-                slash.to_owned() + &Vec::from_iter(text.split('?').map(percent_encode)).join("?");
+            text = slash.to_owned()
+                + &text.split('?').map(percent_encode).collect::<Vec<_>>().join("?");
         }
         let query = request.head.uri.query().unwrap_or_default();
         if !query.is_empty() && !self.text.ends_with('?') {

@@ -151,9 +151,9 @@ impl Paths {
             return literal.map(|(id, _)| id);
         }
         let length = literal.map_or(0, |(_, length)| length);
-        let longer = self.patterns.iter().take_while(|(pattern, _)| pattern.text().len() > length);
-        let mut fitting = longer.filter(|(pattern, _)| pattern.is_match(path));
-        let found = fitting.next().map(|(_, id)| *id);
+        let mut longer =
+            self.patterns.iter().take_while(|(pattern, _)| pattern.text().len() > length);
+        let found = longer.find(|(pattern, _)| pattern.is_match(path)).map(|(_, id)| *id);
         found.or(literal.map(|(id, _)| id))
     }
 

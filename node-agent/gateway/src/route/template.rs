@@ -167,8 +167,7 @@ impl Piece {
 
 /// The value of the request's cookie `name`.
 pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let all = headers.get_all(COOKIE).iter();
-    let all = all.filter_map(|value| value.to_str().ok());
+    let all = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     named(all.flat_map(|cookies| cookies.split(';')), name)
 }
 

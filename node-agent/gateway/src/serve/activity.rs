@@ -204,8 +204,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn looks(activity: &Activity, earlier: &mut CheckState, seconds: u64) -> ConnectionState {
-        let looks = (0..seconds).map(|_| activity.check(earlier, SECOND));
-        looks.last().unwrap()
+        (0..seconds).map(|_| activity.check(earlier, SECOND)).last().unwrap()
     }
 
     #[test]

@@ -161,7 +161,7 @@ fn route(
         metrics::Version::Canary => live.canary.as_ref(),
     };
     let is_stream = upstream.is_some_and(|upstream| is_stream(head, upstream));
-    let bytes_max = settings.body_max.filter(|_| !is_stream);
+    let bytes_max = if is_stream { None } else { settings.body_max };
     if let (Some(most), Some(length)) = (bytes_max, content_length(&head.headers))
         && length > most
     {
@@ -209,9 +209,10 @@ fn version(
     if let Some(rules) = &canary.rules {
         // As in ingress-nginx, a canary without ready pods gets no requests.
         let is_ready = live.canary.as_ref().is_some_and(|one| one.has_endpoints());
-        return match is_ready && rules.select(headers, random) {
-            true => metrics::Version::Canary,
-            false => metrics::Version::Stable,
+        return if is_ready && rules.select(headers, random) {
+            metrics::Version::Canary
+        } else {
+            metrics::Version::Stable
         };
     }
     if let Some((name, wanted)) = &canary.header
@@ -258,7 +259,7 @@ async fn forward(
     let _stopwatch =
         upstream.demand.admit(&connection.worker.shared.urgent).await.map_err(unavailable)?;
     let is_stream = is_stream(&head, upstream);
-    let bytes_max = settings.body_max.filter(|_| !is_stream);
+    let bytes_max = if is_stream { None } else { settings.body_max };
     let request_id = record.request_id();
     headers::forward(&mut head, &connection.via, &routed.host, request_id);
     for (name, value) in overrides.into_iter().flatten() {

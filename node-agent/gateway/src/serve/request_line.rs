@@ -38,10 +38,12 @@ impl RequestLine {
 
     /// Notes a request's head. Call it before hyper reads again.
     pub(super) fn parsed(&self, request: &Request<Incoming>) {
-        *lock(&self.0) = match request.body().is_end_stream() {
-            _ if request.headers().contains_key(header::UPGRADE) => Position::Other,
-            true => Position::Head,
-            false => Position::UnreadBody,
+        *lock(&self.0) = if request.headers().contains_key(header::UPGRADE) {
+            Position::Other
+        } else if request.body().is_end_stream() {
+            Position::Head
+        } else {
+            Position::UnreadBody
         };
     }
 
@@ -101,9 +103,10 @@ fn split_before(bytes: &[u8], separator: u8) -> (&[u8], &[u8]) {
 fn encode(bytes: &[u8], is_refused: impl Fn(&u8) -> bool) -> Vec<u8> {
     let mut encoded = Vec::new();
     for byte in bytes {
-        match is_refused(byte) {
-            true => encoded.extend(format!("%{byte:02X}").bytes()),
-            false => encoded.push(*byte),
+        if is_refused(byte) {
+            encoded.extend(format!("%{byte:02X}").bytes())
+        } else {
+            encoded.push(*byte)
         }
     }
     encoded

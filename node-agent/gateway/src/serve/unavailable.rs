@@ -30,9 +30,10 @@ const RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
 
 /// Rejects connections until the future is dropped.
 pub(crate) async fn reject(fronts: &[HttpListener]) -> Infallible {
-    let wait = match skiff_util::systemd::has_inherited_sockets() {
-        true => ROUTES_WAIT_AFTER_RESTART,
-        false => ROUTES_WAIT,
+    let wait = if skiff_util::systemd::has_inherited_sockets() {
+        ROUTES_WAIT_AFTER_RESTART
+    } else {
+        ROUTES_WAIT
     };
     sleep(wait).await;
     tracing::warn!(

@@ -146,8 +146,7 @@ impl Upstream {
     /// Whether a session cookie refers to one of this backend's endpoints.
     pub(crate) fn has(&self, endpoint: Affinity) -> bool {
         let state = read(&self.state);
-        let mut all = state.endpoints.iter();
-        all.any(|one| endpoint.refers_to(one.address))
+        state.endpoints.iter().any(|one| endpoint.refers_to(one.address))
     }
 
     pub(crate) fn has_endpoints(&self) -> bool {
@@ -170,8 +169,7 @@ impl Upstream {
                 None => Load { open: u32::MAX, since: 0, ejected_until: Tick::MAX },
             };
             let avoid = avoid.and_then(|address| {
-                let mut all = state.endpoints.iter();
-                all.position(|endpoint| endpoint.address == address)
+                state.endpoints.iter().position(|endpoint| endpoint.address == address)
             });
             let times = (now, pick::slow_start(slow_start, now, state.oldest));
             let known = affinity.and_then(|affinity| {
@@ -232,11 +230,14 @@ impl Upstream {
     /// For each endpoint: its address, its requests in flight, and whether it is ejected.
     pub(crate) fn endpoints(&self, now: Tick) -> Vec<(SocketAddr, u32, bool)> {
         let state = self.state();
-        let all = state.endpoints.iter().map(|endpoint| {
-            let load = endpoint.load();
-            (endpoint.address, load.open, load.ejected_until > now)
-        });
-        all.collect()
+        state
+            .endpoints
+            .iter()
+            .map(|endpoint| {
+                let load = endpoint.load();
+                (endpoint.address, load.open, load.ejected_until > now)
+            })
+            .collect()
     }
 
     fn state(&self) -> Arc<State> {

@@ -64,8 +64,7 @@ impl Keys {
 
     /// Whether any certificate has become valid or expired since the last `choose`.
     pub(super) fn is_due(&self, now: i64) -> bool {
-        let mut all = self.0.values();
-        all.any(|known| known.validity_at(now) != known.validity)
+        self.0.values().any(|known| known.validity_at(now) != known.validity)
     }
 
     fn renew(&mut self, name: &Name, pair: &Pair, now: i64) -> CachedSecret {

@@ -79,7 +79,7 @@ impl ObjectCache {
     }
 
     fn objects(&self) -> Objects {
-        let classes = Vec::from_iter(self.classes.values().cloned());
+        let classes: Vec<_> = self.classes.values().cloned().collect();
         let owners = Owners::read(self.namespaces.values().map(|one| &one.metadata));
         let ingresses = self.ingresses.values().cloned().collect();
         Objects {
@@ -95,10 +95,12 @@ impl ObjectCache {
     async fn read_secrets(&mut self, client: &Client, only_new: bool) -> bool {
         let objects = self.objects();
         let (ingresses, classes) = (&objects.ingresses, &objects.classes);
-        let certificates = route::tls_secrets(ingresses, classes).into_iter();
-        let certificates = certificates.map(|(ingress, secret, _)| (ingress.namespace, secret));
-        let passwords = route::login_secrets(ingresses, classes).into_iter();
-        let passwords = passwords.map(|(ingress, secret)| (ingress.namespace, secret));
+        let certificates = route::tls_secrets(ingresses, classes)
+            .into_iter()
+            .map(|(ingress, secret, _)| (ingress.namespace, secret));
+        let passwords = route::login_secrets(ingresses, classes)
+            .into_iter()
+            .map(|(ingress, secret)| (ingress.namespace, secret));
         let (certificates, passwords) = (certificates.collect(), passwords.collect());
         let renewed = renew(&mut self.secrets, certificates, client, only_new, pair).await;
         renew(&mut self.passwords, passwords, client, only_new, file).await || renewed

@@ -21,8 +21,7 @@ async fn lines(log: &Path, count: usize) -> Vec<Value> {
             // Ignore a partially written last line.
             let whole = text.rfind('\n').map_or("", |end| &text[..end]);
             if whole.lines().count() >= count {
-                let lines = whole.lines().map(|line| serde_json::from_str(line).unwrap());
-                return lines.collect();
+                return whole.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
             }
             tokio::task::yield_now().await;
         }

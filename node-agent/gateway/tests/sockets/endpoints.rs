@@ -81,11 +81,12 @@ async fn a_websocket_is_tried_again_out_of_the_same_budget() {
         let answer = ask(rig.http, upgrade_request("/")).await;
         assert_eq!(answer.code, 502, "{}", answer.text);
         let metrics = get(rig.admin, "h", "/metrics").await.text;
-        let found = metrics
+        let found: u32 = metrics
             .lines()
             .filter(|line| line.starts_with("skiff_gateway_retries_total{"))
-            .filter_map(|line| line.rsplit_once(' '));
-        let found: u32 = found.map(|(_, count)| count.parse::<u32>().unwrap()).sum();
+            .filter_map(|line| line.rsplit_once(' '))
+            .map(|(_, count)| count.parse::<u32>().unwrap())
+            .sum();
         assert_eq!(found, retries, "{metrics}");
     }
     rig.end().await;
@@ -280,8 +281,13 @@ async fn a_redirect_is_a_failure_only_if_it_leads_to_the_requested_address() {
 async fn failures(rig: &mut Rig) -> Vec<(String, u32, RouteFault)> {
     rig.reports.mark_unchanged();
     rig.reports.changed().await.unwrap();
-    let records = rig.reports.borrow().failures.clone().into_iter();
-    records.map(|of| (of.service, of.failures, of.last)).collect()
+    rig.reports
+        .borrow()
+        .failures
+        .clone()
+        .into_iter()
+        .map(|of| (of.service, of.failures, of.last))
+        .collect()
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ async fn annotations_mean_what_they_mean_in_ingress_nginx() {
             vec![json!({"spec": {"controller": "skiff.io/gateway"}, "metadata": {"name": "nginx",
             "annotations": {"ingressclass.kubernetes.io/is-default-class": "true"}}})];
         rig.objects(
-            &Vec::from_iter(items(case, "/ingresses").iter().enumerate().map(ingress)),
+            &items(case, "/ingresses").iter().enumerate().map(ingress).collect::<Vec<_>>(),
             &[],
         );
         rig.services(&[("a", None, &[a.address]), ("b", None, &[b.address])]).await;

@@ -36,8 +36,9 @@ impl FromIterator<Cidr> for DirectRanges {
     fn from_iter<I: IntoIterator<Item = Cidr>>(ranges: I) -> Self {
         let ranges = ranges.into_iter();
         let nets = ranges.filter_map(|range| IpNet::new(range.address, range.prefix).ok());
-        let merged = IpNet::aggregate(&nets.collect()).into_iter();
-        let ranges = merged.map(|net| Cidr::new(net.network(), net.prefix_len()));
+        let ranges = IpNet::aggregate(&nets.collect())
+            .into_iter()
+            .map(|net| Cidr::new(net.network(), net.prefix_len()));
         Self(ranges.collect())
     }
 }

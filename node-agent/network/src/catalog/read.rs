@@ -100,9 +100,10 @@ fn revision(resource_version: Option<&str>) -> Revision {
 
 fn typed<T: WireType>(kind: Kind, value: Value) -> Option<T> {
     let name = ServiceKey::of(&value);
-    let parsed = match kind == Kind::Node {
-        true => skiff_api::typed(&skiff_api::routing::view(&value)),
-        false => crate::used::parse(value),
+    let parsed = if kind == Kind::Node {
+        skiff_api::typed(&skiff_api::routing::view(&value))
+    } else {
+        crate::used::parse(value)
     };
     parsed.inspect_err(|error| skipped::record(kind, name, error)).ok()
 }
@@ -231,7 +232,7 @@ fn node(wire: WireNode) -> Option<Node> {
             None => addresses.is_empty().then(DirectRanges::default),
         },
         // Derive the address from the pod CIDR, so that a node cannot make other nodes ping arbitrary addresses.
-        probe: pod_cidr.and_then(probe_address).filter(|_| has_probe),
+        probe: if has_probe { pod_cidr.and_then(probe_address) } else { None },
         annotations: ours.collect(),
     })
 }

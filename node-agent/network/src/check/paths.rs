@@ -143,7 +143,7 @@ impl Paths {
         let next = |(node, peer): (&Arc<str>, &PeerRoute)| {
             let choice = self.choice(peer)?;
             // Without the routes of the trial, both pings take the route in use.
-            let trial = trials.get(node).filter(|_| peer.trial.is_some());
+            let trial = if peer.trial.is_some() { trials.get(node) } else { None };
             let is_silent = self.silent.contains(node);
             let next = trial.map_or(choice, |trial| choice.after(*trial, is_silent));
             Some((peer.range, next))
@@ -159,8 +159,7 @@ impl Paths {
             let choice = self.choice(peer).unwrap_or(Choice::of(peer));
             peer.is_decided_here && choice.is_direct()
         };
-        let direct = peers.values().filter(is_direct);
-        direct.map(|peer| peer.range).collect()
+        peers.values().filter(is_direct).map(|peer| peer.range).collect()
     }
 
     /// Says which peers have passed their checks, and on which route. `None` until all peers that are `expected` to reply
@@ -190,16 +189,18 @@ impl Paths {
         for (node, route) in &self.passed {
             by_route.entry(*route).or_default().push(node);
         }
-        let parts = by_route.iter().map(|(route, nodes)| {
-            let how = match route {
-                Route::SameHost => "within this machine",
-                Route::Direct => "over a direct route",
-                Route::Vxlan => "through VXLAN",
-                Route::Wireguard => "through WireGuard",
-            };
-            format!("on {} {how}", names(nodes))
-        });
-        let parts: Vec<String> = parts.collect();
+        let parts: Vec<String> = by_route
+            .iter()
+            .map(|(route, nodes)| {
+                let how = match route {
+                    Route::SameHost => "within this machine",
+                    Route::Direct => "over a direct route",
+                    Route::Vxlan => "through VXLAN",
+                    Route::Wireguard => "through WireGuard",
+                };
+                format!("on {} {how}", names(nodes))
+            })
+            .collect();
         format!("Pods reach pods {}.", parts.join("; "))
     }
 }

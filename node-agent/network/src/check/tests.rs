@@ -156,7 +156,7 @@ fn only_peers_whose_probe_should_answer_are_checked() {
         change(&mut peer);
         let targets = Monitor::new("n000".into()).targets(&catalog([node(0), peer]));
         let probes: Vec<String> = targets.iter().map(|one| one.probe.to_string()).collect();
-        assert_eq!(probes, Vec::from_iter(expected), "{case}");
+        assert_eq!(probes, expected.into_iter().collect::<Vec<_>>(), "{case}");
     }
 }
 
@@ -185,8 +185,10 @@ fn a_round_costs_the_same_in_any_cluster_and_every_peer_gets_its_turn() {
             let names: BTreeSet<_> = targets.iter().map(|one| one.node.clone()).collect();
             assert!(targets.len() <= most && names.len() == targets.len());
             assert!(!all_fail || names.contains("n101"), "it is rechecked");
-            let failed = names.iter().filter(|_| all_fail);
-            let failed = failed.map(|name| (name.clone(), PeerFault::VxlanBlocked));
+            let failed = names
+                .iter()
+                .filter(|_| all_fail)
+                .map(|name| (name.clone(), PeerFault::VxlanBlocked));
             monitor.record(&failed.collect::<BTreeMap<_, _>>(), None);
             checked.extend(names);
         }

@@ -300,8 +300,7 @@ impl Lookup<'_> {
 
     /// Answers a reverse lookup with the service that has this cluster IP, or else with the endpoints at this address.
     fn reverse(self, address: IpAddr) -> Decision {
-        let mut ranges = self.settings.ranges.iter();
-        let ours = ranges.find(|range| range.contains(address));
+        let ours = self.settings.ranges.iter().find(|range| range.contains(address));
         let of_services = self
             .records
             .at(address)
@@ -310,8 +309,10 @@ impl Lookup<'_> {
             of_services.filter_map(|entry| self.zone.service(entry)).collect();
         if names.is_empty() {
             let endpoints = self.records.at(address).flat_map(|entry| {
-                let all = entry.endpoints().into_iter();
-                all.filter(|endpoint| endpoint.ip == address)
+                entry
+                    .endpoints()
+                    .into_iter()
+                    .filter(|endpoint| endpoint.ip == address)
                     .filter_map(|endpoint| self.zone.endpoint(entry, endpoint))
             });
             names = endpoints.collect();

@@ -180,8 +180,10 @@ impl Entry {
     /// The addresses for one of [`Self::further_names`].
     fn resolve(&self, name: &str) -> Vec<IpAddr> {
         if !self.aliases.iter().any(|alias| **alias == *name) {
-            let endpoints = self.endpoints().into_iter();
-            let named = endpoints.filter(|endpoint| endpoint.pod.as_deref() == Some(name));
+            let named = self
+                .endpoints()
+                .into_iter()
+                .filter(|endpoint| endpoint.pod.as_deref() == Some(name));
             return named.map(|endpoint| endpoint.ip).collect();
         }
         match &self.leads {

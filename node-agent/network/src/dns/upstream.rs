@@ -247,8 +247,7 @@ impl Upstream {
     /// Records whether a server responded, and logs when that changes.
     fn record_result(&self, address: SocketAddr, error: Option<&UpstreamError>) {
         let mut state = self.state();
-        let mut all = state.servers.iter_mut();
-        let Some(server) = all.find(|server| server.address == address) else {
+        let Some(server) = state.servers.iter_mut().find(|server| server.address == address) else {
             return;
         };
         match (error, server.failed_at) {
@@ -262,7 +261,7 @@ impl Upstream {
         }
         let now = Instant::now();
         let is_continued = server.failed_at.is_some_and(|last| now < last + DOWN_MAX);
-        let first = server.failing_since.filter(|_| is_continued);
+        let first = if is_continued { server.failing_since } else { None };
         server.failed_at = error.map(|_| now);
         server.failing_since = error.map(|_| first.unwrap_or(now));
     }

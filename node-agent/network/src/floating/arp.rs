@@ -74,9 +74,10 @@ fn parse(frame: &[u8]) -> Option<(Ipv4Addr, Heard, Mac)> {
     let (sender, rest) = rest.split_first_chunk::<4>()?;
     let (target_mac, rest) = rest.split_first_chunk::<6>()?;
     let (sender, target) = (Ipv4Addr::from(*sender), Ipv4Addr::from(*rest.first_chunk::<4>()?));
-    match sender.is_unspecified() {
-        false => Some((sender, Heard::Used, *mac)),
-        true => (*target_mac == CLAIM).then_some((target, Heard::Claimed, *mac)),
+    if sender.is_unspecified() {
+        (*target_mac == CLAIM).then_some((target, Heard::Claimed, *mac))
+    } else {
+        Some((sender, Heard::Used, *mac))
     }
 }
 

@@ -127,7 +127,9 @@ impl Holder {
                 continue;
             }
             let problem = slot.problem((settings.clock)());
-            if let Some(why) = problem.as_ref().filter(|_| problem != slot.logged) {
+            if let Some(why) = problem.as_ref()
+                && problem != slot.logged
+            {
                 tracing::warn!(%address, why, "cannot take a floating address; will retry");
             }
             slot.logged.clone_from(&problem);
@@ -219,14 +221,15 @@ impl Network {
             slot.link = None;
             return Ok(());
         }
-        let ethernet = self.machine.link_for(address).filter(|_| settings.hook.is_none());
+        let ethernet = if settings.hook.is_none() { self.machine.link_for(address) } else { None };
         let link = match &settings.hook {
             Some(_) => Some(LOOPBACK),
             None => ethernet.and_then(|link| u32::try_from(link.ifindex()).ok()),
         };
         // Without a carrier the node would miss the next holder's claim, and come back with the address.
-        let link = link.filter(|link| slot.link.is_none_or(|before| before == *link));
-        let link = link.ok_or("its link is down")?;
+        let link = link
+            .filter(|link| slot.link.is_none_or(|before| before == *link))
+            .ok_or("its link is down")?;
         slot.link = Some(link);
         let now = (settings.clock)();
         for action in slot.tenure.step(now) {
@@ -248,7 +251,9 @@ impl Network {
                 slot.failure = None;
             }
         }
-        if let Some(program) = settings.hook.as_ref().filter(|_| slot.tenure.is_confirmed(now)) {
+        if let Some(program) = settings.hook.as_ref()
+            && slot.tenure.is_confirmed(now)
+        {
             slot.hook.step(program, address, &settings.node, now);
         }
         Ok(())

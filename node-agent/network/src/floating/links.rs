@@ -36,7 +36,7 @@ impl Floating {
         external: Option<IpAddr>,
         publish: impl Fn(&SilentLinks),
     ) {
-        let external = external.filter(|_| external != internal);
+        let external = if external != internal { external } else { None };
         let mut failures = BTreeMap::<Ipv4Addr, u8>::new();
         loop {
             let named =
@@ -77,9 +77,12 @@ async fn round(
     };
     let is_foreign = |address: &Ipv4Addr| machine.own.iter().all(|own| own.address != *address);
     for own in machine.own.iter().filter(is_checked) {
-        let mut targets = Vec::from_iter(
-            witnesses.iter().copied().filter(is_foreign).filter(|one| own.is_beside(*one)),
-        );
+        let mut targets: Vec<_> = witnesses
+            .iter()
+            .copied()
+            .filter(is_foreign)
+            .filter(|one| own.is_beside(*one))
+            .collect();
         if targets.is_empty() && Some(own.address.into()) != external {
             continue;
         }

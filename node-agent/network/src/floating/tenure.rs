@@ -143,9 +143,10 @@ impl Tenure {
                 self.renew(now, announced, Some(Message::Probe))
             }
             Phase::Held { announced, .. } => {
-                match now < self.since + ANNOUNCE_BURST || now >= announced + ANNOUNCE_INTERVAL {
-                    true => self.renew(now, now, Some(Message::Announcement)),
-                    false => self.renew(now, announced, None),
+                if now < self.since + ANNOUNCE_BURST || now >= announced + ANNOUNCE_INTERVAL {
+                    self.renew(now, now, Some(Message::Announcement))
+                } else {
+                    self.renew(now, announced, None)
                 }
             }
         }

@@ -270,8 +270,7 @@ fn tunnel(catalog: &Catalog, me: &LocalNode, links: &[Link], peers: Peers) -> Op
 /// The WireGuard keys that more than one node has published.
 fn shared_keys(catalog: &Catalog) -> BTreeSet<PublicKey> {
     let mut seen = BTreeSet::new();
-    let keys = catalog.nodes().filter_map(|node| key_of(node));
-    keys.filter(|key| !seen.insert(*key)).collect()
+    catalog.nodes().filter_map(|node| key_of(node)).filter(|key| !seen.insert(*key)).collect()
 }
 
 fn key_of(node: &Node) -> Option<PublicKey> {
@@ -293,8 +292,11 @@ fn encrypted_path(node: &Node, me: &LocalNode) -> Result<PeerPath, Unreachable> 
 
 /// The pod CIDRs that overlap another node's. They get no route, because it is unclear which node owns them.
 fn overlapping(catalog: &Catalog, me: &LocalNode) -> BTreeSet<Cidr> {
-    let ranges = catalog.nodes().filter_map(|node| node.pod_cidr);
-    let mut ranges: Vec<Cidr> = ranges.filter(|range| me.pods.covers(range)).collect();
+    let mut ranges: Vec<Cidr> = catalog
+        .nodes()
+        .filter_map(|node| node.pod_cidr)
+        .filter(|range| me.pods.covers(range))
+        .collect();
     // After sorting, a range precedes all ranges that it contains.
     ranges.sort_unstable();
     let mut contested = BTreeSet::new();
@@ -339,8 +341,7 @@ fn validate(
 fn is_mac_taken(desired: &DesiredRoutes, mac: Mac, address: IpAddr) -> bool {
     let first = (mac, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let known = desired.forwarding.range(first..);
-    let mut behind = known.take_while(|(other, _)| *other == mac);
-    behind.any(|(_, machine)| *machine != address)
+    known.take_while(|(other, _)| *other == mac).any(|(_, machine)| *machine != address)
 }
 
 /// The paths that the modes and the links of two nodes allow.
@@ -421,6 +422,5 @@ fn mode_of(node: &Node) -> Mode {
 }
 
 fn annotation<'a>(node: &'a Node, name: &str) -> Option<&'a str> {
-    let mut all = node.annotations.iter();
-    all.find(|(key, _)| &**key == name).map(|(_, value)| &**value)
+    node.annotations.iter().find(|(key, _)| &**key == name).map(|(_, value)| &**value)
 }

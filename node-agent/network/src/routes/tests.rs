@@ -46,8 +46,7 @@ fn node(line: &str) -> Value {
 
 fn catalog(nodes: &str) -> Catalog {
     let mut catalog = Catalog::default();
-    let nodes = nodes.split(", ").filter(|node| !node.is_empty());
-    let nodes = nodes.map(node).collect();
+    let nodes = nodes.split(", ").filter(|node| !node.is_empty()).map(node).collect();
     catalog.apply(Kind::Node, Event::Restarted(nodes));
     catalog
 }

@@ -71,8 +71,8 @@ pub(super) type Chain = (&'static str, Option<&'static str>, Vec<String>);
 /// The rules that change source addresses.
 fn masquerading(node: &NodeView) -> Vec<String> {
     let (bridge, mine, cluster) = (&node.bridge, node.pod_cidr, node.cluster_cidr);
-    let mut postrouting =
-        Vec::from_iter(node.edge.iter().flat_map(|edge| edge::source_rules(node, edge)));
+    let mut postrouting: Vec<_> =
+        node.edge.iter().flat_map(|edge| edge::source_rules(node, edge)).collect();
     postrouting.extend([
         format!(
             "meta mark & {MARK:#010x} == {MARK:#010x} meta mark set meta mark & {:#010x} masquerade",

@@ -91,7 +91,7 @@ pub(super) fn changed_ports<'a>(
 pub(super) fn changed_host_ports(before: Option<&Policies>, now: &Policies) -> Vec<ChangedPort> {
     let before = before.map(udp_host_ports).unwrap_or_default();
     let now = udp_host_ports(now);
-    let all = BTreeSet::from_iter(before.keys().chain(now.keys()));
+    let all: BTreeSet<_> = before.keys().chain(now.keys()).collect();
     let changed = all.into_iter().filter(|port| before.get(port) != now.get(port));
     changed
         .map(|port| ChangedPort {
@@ -259,7 +259,7 @@ async fn delete_stale(node: &NodeView, pending: &Pending) -> io::Result<usize> {
             }
         }
     }
-    super::reset::prompt(&Vec::from_iter(stale.iter().filter_map(|(_, broken)| *broken)))?;
+    super::reset::prompt(&stale.iter().filter_map(|(_, broken)| *broken).collect::<Vec<_>>())?;
     Ok(stale.len())
 }
 

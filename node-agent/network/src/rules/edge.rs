@@ -49,7 +49,7 @@ pub(super) fn chains(node: &NodeView, edge: &Edge) -> Vec<Chain> {
         format!("ip daddr {cluster} goto from-cluster"),
         format!("ip daddr {services} goto from-cluster"),
     ];
-    let mut from_cluster = Vec::from_iter(allowed(edge));
+    let mut from_cluster: Vec<_> = allowed(edge).collect();
     from_cluster.push(accept(&format!("ip saddr {cluster} ip saddr & {mask} @{NODES}")));
     from_cluster.push("goto from-nodes".to_owned());
     let from_nodes = vec![accept(&format!("ip saddr @{NODES}")), "counter drop".to_owned()];
@@ -57,7 +57,7 @@ pub(super) fn chains(node: &NodeView, edge: &Edge) -> Vec<Chain> {
         (
             "edge-here",
             Some("filter hook input priority -150"),
-            Vec::from_iter(replication(node, edge)),
+            replication(node, edge).into_iter().collect::<Vec<_>>(),
         ),
         ("edge-private", Some("filter hook prerouting priority -90"), private_ports(node, edge)),
         ("from-nodes", None, from_nodes),

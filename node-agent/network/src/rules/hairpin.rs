@@ -107,7 +107,10 @@ impl Ports {
     /// Processes a link message and returns the new ports that need hairpin mode.
     fn take(&mut self, message: Message<'_>) -> Vec<u32> {
         let known = matches!(message.kind, NEW | DELETED) && message.family() == Some(GENERAL);
-        let Some(link) = u32_at(message.body, 4).filter(|_| known) else {
+        if !known {
+            return Vec::new();
+        }
+        let Some(link) = u32_at(message.body, 4) else {
             return Vec::new();
         };
         let all = message.attributes(LINK);
@@ -122,8 +125,7 @@ impl Ports {
             None => self.masters.remove(&link),
         };
         let ours = |(_, master): &(&u32, &u32)| Some(**master) == self.bridge;
-        let ports = self.masters.iter().filter(ours);
-        let now: BTreeSet<u32> = ports.map(|(link, _)| *link).collect();
+        let now: BTreeSet<u32> = self.masters.iter().filter(ours).map(|(link, _)| *link).collect();
         let new = now.difference(&self.configured).copied().collect();
         self.configured = now;
         new

@@ -41,7 +41,7 @@ impl Removed {
         self.0.retain(|_, (_, removed)| at - *removed < FAILURE_DELAY_MAX);
         let mut gone = BTreeSet::new();
         for key in changed {
-            let left = BTreeSet::from_iter(now.endpoints_of(key).map(|one| one.address));
+            let left: BTreeSet<_> = now.endpoints_of(key).map(|one| one.address).collect();
             // An endpoint that returns was not removed for a failure.
             let listed: BTreeSet<_> = before.endpoints_of(key).map(|old| old.address).collect();
             for returned in left.difference(&listed) {
@@ -53,7 +53,9 @@ impl Removed {
             {
                 let is_replaced = old.pod_name.is_some()
                     && now.endpoints_of(key).any(|new| new.pod_name == old.pod_name);
-                gone.extend(is_replaced.then_some(old.address));
+                if is_replaced {
+                    gone.insert(old.address);
+                }
                 self.0.extend(old.node.clone().map(|node| (old.address, (node, at))));
             }
         }

@@ -171,10 +171,7 @@ impl PortBuilder<'_> {
 
     /// Whether clients outside the cluster have no eligible endpoint.
     fn is_unserved_outside(&self) -> bool {
-        match self.service.external_local {
-            true => self.local.is_empty(),
-            false => self.all.is_empty(),
-        }
+        if self.service.external_local { self.local.is_empty() } else { self.all.is_empty() }
     }
 
     /// The verdict for traffic that has no eligible endpoint. As in Kubernetes: reject if the service has no endpoints

@@ -74,7 +74,7 @@ impl Table {
 
     /// Updates what is accepted from a node.
     pub fn put_node(&mut self, catalog: &Catalog, name: &Arc<str>) {
-        let node = catalog.node(name).filter(|_| self.node.edge.is_some());
+        let node = if self.node.edge.is_some() { catalog.node(name) } else { None };
         self.put(
             Owner::Node(Arc::clone(name)),
             node.map(|node| edge::pieces(node)).unwrap_or_default(),
@@ -145,8 +145,7 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
     let mut changes = Vec::new();
     let added = new.sets.iter().filter(|set| !old.sets.contains_key(set.0));
     changes.extend(added.map(|(name, of)| Change::AddSet(name.clone(), of.clone())));
-    let added = new.chains.keys();
-    let added = added.filter(|name| !old.chains.contains_key(*name));
+    let added = new.chains.keys().filter(|name| !old.chains.contains_key(*name));
     changes.extend(added.map(|name| Change::AddChain(name.clone())));
     for (name, rules) in &new.chains {
         match old.chains.get(name) {
@@ -158,8 +157,7 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
         changes.extend(rules.iter().map(add));
     }
     changes.extend(elements(before, after));
-    let removed = old.chains.keys();
-    let removed = removed.filter(|name| !new.chains.contains_key(*name));
+    let removed = old.chains.keys().filter(|name| !new.chains.contains_key(*name));
     // Flush all removed chains before deleting any, because they may refer to each other.
     changes.extend(removed.clone().cloned().map(Change::FlushChain));
     changes.extend(removed.cloned().map(Change::DeleteChain));

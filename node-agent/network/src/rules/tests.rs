@@ -143,8 +143,8 @@ proptest! {
 fn one_endpoint_more_changes_one_chain() {
     let said =
         |endpoints: &[u8]| Said { number: 9, endpoints: endpoints.to_vec(), ..Said::default() };
-    let others = (10..200).map(|number| Said { number, endpoints: vec![2, 3], ..Said::default() });
-    let others: Vec<Said> = others.collect();
+    let others: Vec<Said> =
+        (10..200).map(|number| Said { number, endpoints: vec![2, 3], ..Said::default() }).collect();
     let with = |endpoints: &[u8]| wanted(&[&others[..], &[said(endpoints)]].concat());
     let text = transaction("n1", &diff(&with(&[2]), &with(&[2, 3])));
     let expected = "flush chain ip skiff-n1 all/d/s9/tcp/80\n\

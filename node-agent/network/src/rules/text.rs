@@ -45,9 +45,11 @@ pub(super) fn is_name(text: &str) -> bool {
 
 /// Renders a map from indexes to items, such as `{ 0 : a, 1 : b }`.
 pub(super) fn numbered<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
-    let items = items.iter().enumerate();
-    let items: Vec<String> =
-        items.map(|(number, item)| format!("{number} : {}", render(item))).collect();
+    let items: Vec<String> = items
+        .iter()
+        .enumerate()
+        .map(|(number, item)| format!("{number} : {}", render(item)))
+        .collect();
     format!("{{ {} }}", items.join(", "))
 }
 
@@ -119,8 +121,7 @@ pub fn transaction(node: &str, changes: &[Change]) -> String {
 
 /// Joins the leading changes that fit into one element statement. Returns the element list and the remaining changes.
 fn batch(changes: &[Change], render: impl Fn(&Change) -> Option<String>) -> (String, &[Change]) {
-    let most = changes.iter().take(ELEMENTS_AT_ONCE);
-    let rendered: Vec<String> = most.map_while(render).collect();
+    let rendered: Vec<String> = changes.iter().take(ELEMENTS_AT_ONCE).map_while(render).collect();
     let left = changes.get(rendered.len()..).unwrap_or_default();
     (rendered.join(", "), left)
 }

@@ -41,7 +41,7 @@ fn refusals(world: &World, to: &str, scripts: [String; 2]) -> usize {
             let outcome = TcpStream::connect_timeout(&to, CONNECT_MAX);
             (!changing.is_finished()).then(|| outcome.map(drop).map_err(|error| error.kind()))
         };
-        let outcomes = world.within("host", || Vec::from_iter(std::iter::from_fn(connect)));
+        let outcomes = world.within("host", || std::iter::from_fn(connect).collect::<Vec<_>>());
         assert!(outcomes.contains(&Ok(())), "{outcomes:?}");
         let is_refusal = |outcome: &&_| **outcome == Err(ErrorKind::ConnectionRefused);
         outcomes.iter().filter(is_refusal).count()

@@ -114,7 +114,9 @@ fn attributes(ino: INodeNo, size: u64) -> FileAttr {
 
 fn write_snapshot(core: &mut Core, id: u64, offset: u64, data: &[u8]) -> Option<()> {
     let size_bytes = core.snapshot(id)?.size_bytes;
-    fits(offset, data.len(), size_bytes).then_some(())?;
+    if !fits(offset, data.len(), size_bytes) {
+        return None;
+    }
     for chunk in snapshot::chunks_of(offset, data.len()) {
         // After a crash, this recomputes the checksums against which the snapshot verifies what it preserves.
         core.replica.read(chunk, 1, Integrity::Damaged).ok()?;

@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn the_largest_record_fits() {
-        let nodes = Vec::from_iter((0..MAX_COPIES).map(|number| format!("{number:0253}")));
+        let nodes: Vec<_> = (0..MAX_COPIES).map(|number| format!("{number:0253}")).collect();
         let mut placement = Placement::new(&nodes[0], u64::MAX);
         placement.version = u64::MAX;
         placement.epoch = u64::MAX;

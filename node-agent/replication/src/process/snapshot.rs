@@ -116,9 +116,10 @@ impl Snapshot {
                 self.damaged.insert(at, stored.unflagged());
             }
         }
-        match self.damaged.len() <= DAMAGED_MAX {
-            true => Ok(()),
-            false => Err(io::Error::other("too much of the image is damaged")),
+        if self.damaged.len() <= DAMAGED_MAX {
+            Ok(())
+        } else {
+            Err(io::Error::other("too much of the image is damaged"))
         }
     }
 

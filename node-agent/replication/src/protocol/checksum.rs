@@ -22,10 +22,7 @@ impl Checksum {
     pub(super) const LOST: Self = Self(!FLAG - 1);
 
     pub(crate) fn of(page: &[u8]) -> Self {
-        match ZEROS.starts_with(page) {
-            true => Self(0),
-            false => Self(XxHash3_64::oneshot(page) >> 2),
-        }
+        if ZEROS.starts_with(page) { Self(0) } else { Self(XxHash3_64::oneshot(page) >> 2) }
     }
 
     /// With the flag that keeps it from being recomputed after a crash.
@@ -42,8 +39,7 @@ impl Checksum {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Vec<Self> {
-        let encoded = bytes.as_chunks().0.iter();
-        encoded.map(|one| Self(u64::from_be_bytes(*one))).collect()
+        bytes.as_chunks().0.iter().map(|one| Self(u64::from_be_bytes(*one))).collect()
     }
 
     pub(super) fn encode(all: impl IntoIterator<Item = Self>) -> Vec<u8> {
@@ -103,7 +99,7 @@ impl Evidence {
 /// The content that is proven right. Each copy votes with its data and with its checksum, and the content must be
 /// intact on one copy and have a majority.
 pub(super) fn proven(copies: &[Evidence]) -> Option<Checksum> {
-    let votes = Vec::from_iter(copies.iter().flat_map(|copy| copy.votes()));
+    let votes: Vec<_> = copies.iter().flat_map(|copy| copy.votes()).collect();
     let has_majority = |content: &Checksum| {
         let count = votes.iter().filter(|vote| *vote == content).count();
         2 * count > votes.len()
@@ -150,10 +146,13 @@ mod tests {
             ("all three differ", "aa bb cc", None),
         ];
         for (name, copies, expected) in rows {
-            let copies = Vec::from_iter(copies.split(' ').map(|copy| Evidence {
-                expected: checksum(copy.as_bytes()[0]),
-                actual: checksum(copy.as_bytes()[1]),
-            }));
+            let copies: Vec<_> = copies
+                .split(' ')
+                .map(|copy| Evidence {
+                    expected: checksum(copy.as_bytes()[0]),
+                    actual: checksum(copy.as_bytes()[1]),
+                })
+                .collect();
             assert_eq!(proven(&copies), expected.map(checksum), "{name}");
         }
     }

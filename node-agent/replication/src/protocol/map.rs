@@ -145,10 +145,7 @@ impl<D: Disk> MappedDisk<D> {
     pub(super) fn scan(&mut self, offset: u64, length: usize) -> io::Result<Vec<Evidence>> {
         let extent_bytes = self.sizes.extent_bytes() as u64;
         let end = offset + extent_bytes * (self.sizes.extents_per_tick as u64 + 1);
-        let start = match self.reloaded.contains(&offset) {
-            true => self.reloaded.end,
-            false => offset,
-        };
+        let start = if self.reloaded.contains(&offset) { self.reloaded.end } else { offset };
         for ahead in (start..end).step_by(self.sizes.extent_bytes()) {
             self.disk.reload(ahead, extent_bytes);
         }
@@ -208,9 +205,10 @@ impl<D: Disk> MappedDisk<D> {
         let (start, whole) = self.pages(offset, data.len());
         let old = self.checksums(start, whole)?;
         self.has_changed_flags |= old.iter().any(|one| one.is_flagged());
-        let new = match whole == data.len() {
-            true => Vec::from_iter(data.chunks(self.sizes.page_bytes()).map(Checksum::of)),
-            false => self.merged_checksums(offset, data)?,
+        let new = if whole == data.len() {
+            data.chunks(self.sizes.page_bytes()).map(Checksum::of).collect::<Vec<_>>()
+        } else {
+            self.merged_checksums(offset, data)?
         };
         self.disk.write(Area::Data, offset, data)?;
         self.store(start, new)

@@ -55,15 +55,16 @@ pub enum Message {
 fn encode_features(has_map: bool, history: Option<&History>) -> Vec<u8> {
     match history {
         Some(history) => [vec![has_map.into()], encode_history(history)].concat(),
-        None => Vec::from_iter(has_map.then_some(1)),
+        None => has_map.then_some(1).into_iter().collect::<Vec<_>>(),
     }
 }
 
 fn decode_features(mut from: Bytes) -> Option<(bool, Option<History>)> {
     let has_map = from.try_get_u8() == Ok(1);
-    match from.is_empty() {
-        true => Some((has_map, None)),
-        false => Some((has_map, Some(decode_history(from)?))),
+    if from.is_empty() {
+        Some((has_map, None))
+    } else {
+        Some((has_map, Some(decode_history(from)?)))
     }
 }
 

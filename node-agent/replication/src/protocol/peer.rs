@@ -103,7 +103,7 @@ impl Peer {
     /// The link over which this copy takes part in checks.
     pub(super) fn checked_link(&self) -> Option<LinkId> {
         let is_in_sync = matches!(self.phase, Phase::InSync(_));
-        self.link.filter(|_| is_in_sync && self.is_welcomed && self.has_maps)
+        if is_in_sync && self.is_welcomed && self.has_maps { self.link } else { None }
     }
 
     /// Whether the copy is in sync but not connected. It soon returns, or becomes stale.
@@ -163,7 +163,9 @@ impl Peer {
     }
 
     fn send<D>(&self, message: Message, shared: &mut Shared<D>) {
-        if let Some(link) = self.link.filter(|_| self.is_welcomed) {
+        if let Some(link) = self.link
+            && self.is_welcomed
+        {
             shared.send(link, message);
         }
     }

@@ -87,10 +87,7 @@ impl Resync {
         if let Some(extent) = self.differing.pop_front() {
             return Some(extent);
         }
-        let unit = match self.has_maps {
-            true => Unit::Extent,
-            false => Unit::Block,
-        };
+        let unit = if self.has_maps { Unit::Extent } else { Unit::Block };
         let offset = self.next_offset;
         let length = to_usize(self.size_bytes - offset).min(unit.range_bytes(sizes));
         self.next_offset += length as u64;
@@ -181,9 +178,10 @@ pub(super) fn extent_hashes(
     let range = Range::new(offset, length, Unit::Extent);
     let mut hashes = Vec::new();
     for (offset, length) in range.parts(u128::MAX, shared.sizes) {
-        hashes.push(match shared.map.is_known(offset)? {
-            true => hash(&checksums(shared, offset, length)?, &zeros),
-            false => UNKNOWN,
+        hashes.push(if shared.map.is_known(offset)? {
+            hash(&checksums(shared, offset, length)?, &zeros)
+        } else {
+            UNKNOWN
         });
     }
     Ok(join(hashes))

@@ -176,7 +176,10 @@ impl Scrub {
         &mut self,
         copies: &mut Copies<'_, impl Disk>,
     ) -> io::Result<Option<(u64, Option<u64>)>> {
-        let Some(request) = self.request.as_ref().filter(|_| !self.is_complete) else {
+        if self.is_complete {
+            return Ok(None);
+        }
+        let Some(request) = self.request.as_ref() else {
             return Ok(None);
         };
         while self.checked_bytes < copies.size_bytes && self.holes_left > 0 && self.extents_left > 0
@@ -239,7 +242,7 @@ impl Scrub {
         keep: Option<&str>,
         copies: &mut Copies<'_, impl Disk>,
     ) -> io::Result<()> {
-        let evidence = Vec::from_iter(versions.iter().map(|one| one.evidence));
+        let evidence: Vec<_> = versions.iter().map(|one| one.evidence).collect();
         let kept = versions.iter().find(|one| Some(one.node) == keep);
         let Some(content) = proven(&evidence).or(kept.map(|one| one.evidence.actual)) else {
             if self.unresolved.len() < UNRESOLVED_MAX {

@@ -198,8 +198,7 @@ impl Volume {
     pub fn report(&self, node: usize) -> Option<Report> {
         self.nodes[node].stored.as_ref()?;
         let process = self.nodes[node].process.as_ref().filter(|_| !self.is_silent(node));
-        let report = process.map(|process| process.replica.report());
-        let mut report = report.unwrap_or_default();
+        let mut report = process.map(|process| process.replica.report()).unwrap_or_default();
         report.history.take_if(|_| self.hides_history(node));
         Some(report)
     }
@@ -340,9 +339,12 @@ impl Volume {
                     }
                 }
                 Action::Sync(areas) => {
-                    let unsynced = |area| match areas.contains(&area) {
-                        true => image.files().of(area).unsynced.len(),
-                        false => 0,
+                    let unsynced = |area| {
+                        if areas.contains(&area) {
+                            image.files().of(area).unsynced.len()
+                        } else {
+                            0
+                        }
                     };
                     let task = Task::Synced(unsynced(Area::Data), unsynced(Area::Checksums));
                     self.after_sync(Event::Process(node, process.run, task));

@@ -160,9 +160,10 @@ impl Schedule {
         let mut last_problem = (self.now, String::new());
         while self.now < last_problem.0 + Duration::from_secs(6) && !self.volume.is_destroyed() {
             let node = self.step(&[5]);
-            self.commit(match self.is_kept_after_mixed_releases(node) {
-                true => self.placement.remove_copy(NODES[node]),
-                false => self.placement.add_copy(NODES[node]),
+            self.commit(if self.is_kept_after_mixed_releases(node) {
+                self.placement.remove_copy(NODES[node])
+            } else {
+                self.placement.add_copy(NODES[node])
             });
             if !self.volume.intact().any(|node| NODES[node] == self.placement.primary) {
                 self.commit(self.placement.promote(NODES[node], &self.reports[node]));
@@ -193,7 +194,9 @@ fn schedules_find_nothing(seeds: std::ops::Range<u64>) {
             panic!("seed {seed} at {:?} violates \"{invariant}\": {details}", schedule.now);
         }
         runs.push(schedule.volume.coverage());
-        healed.extend((!schedule.volume.is_destroyed()).then(|| schedule.volume.coverage()));
+        if !schedule.volume.is_destroyed() {
+            healed.push(schedule.volume.coverage());
+        }
     }
     let reached = |count: fn(&Coverage) -> u64| runs.iter().filter(|run| count(run) > 0).count();
     let repaired = healed.iter().filter(|run| run.rollbacks > 0).count();

@@ -138,7 +138,7 @@ mod tests {
         let mut detector = Detector::default();
         (1..=300).find(|&second| {
             let thread = wait_at(second).map(|wait| (PathBuf::from("1"), wait));
-            detector.record(Vec::from_iter(thread));
+            detector.record(thread.into_iter().collect::<Vec<_>>());
             detector.is_deadlocked()
         })
     }

@@ -16,10 +16,11 @@ pub async fn used(docker_host: Option<&str>) -> Vec<Cidr> {
         }
     };
     let (kernel, docker) = tokio::join!(of_kernel(), docker);
-    let recorded = record::all().into_iter().filter_map(|record| record.ranges);
-    let recorded = recorded.flat_map(|ranges| [ranges.pods, ranges.services]);
-    let texts = docker.into_iter().chain(recorded);
-    let parsed = texts.filter_map(|range| range.parse().ok());
+    let recorded = record::all()
+        .into_iter()
+        .filter_map(|record| record.ranges)
+        .flat_map(|ranges| [ranges.pods, ranges.services]);
+    let parsed = docker.into_iter().chain(recorded).filter_map(|range| range.parse().ok());
     kernel.into_iter().chain(parsed).collect()
 }
 

@@ -44,7 +44,7 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
         stop_process(&dir.join(crate::network::dns_server::DIRECTORY)).await;
     }
     let mut left = containers(gone).await;
-    let dirs = Vec::from_iter(gone.iter().filter_map(|one| one.data_dir.as_deref()));
+    let dirs: Vec<_> = gone.iter().filter_map(|one| one.data_dir.as_deref()).collect();
     failures.extend(replicated_volumes(dirs).await);
     if !left.is_empty() {
         // A container that waits for a replicated volume cannot exit before the volume process.
@@ -77,8 +77,10 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
     }
     // Delete the agents' records last: after a failure, the next scan needs them to find the remaining resources.
     let records = gone.iter().filter_map(|resources| resources.note.as_ref());
-    let kept = records.filter_map(|record| record.remove().err());
-    let kept: Vec<String> = kept.map(|error| format!("an agent's record: {error}")).collect();
+    let kept: Vec<String> = records
+        .filter_map(|record| record.remove().err())
+        .map(|error| format!("an agent's record: {error}"))
+        .collect();
     if kept.is_empty() { Ok(()) } else { Err(kept) }
 }
 
@@ -123,7 +125,7 @@ fn log_links(resources: &AgentResources) -> Vec<String> {
     let data_dir = resources.data_dir.as_ref();
     let last_used = data_dir.and_then(|dir| fs::read_link(dir.join(LAST_USED)).ok());
     let dirs = [recorded, last_used, Some(LOG_LINK_DIR.into())];
-    let dirs = BTreeSet::from_iter(dirs.into_iter().flatten());
+    let dirs: BTreeSet<_> = dirs.into_iter().flatten().collect();
     let failures = dirs.into_iter().filter_map(|dir| {
         let agent = resources.agent.clone();
         let links = Links { dir, agent };
@@ -141,8 +143,7 @@ async fn shared(gone: &[AgentResources], others: &[AgentResources]) -> Vec<Strin
     for record in records.filter(|record| record.is_in_own_namespace()) {
         let instance = &record.whose.instance;
         let is_needed = others.iter().any(|other| other.agent.instance == *instance);
-        let pods = record.ranges.as_ref().map(|all| all.pods.parse::<Cidr>());
-        let pods = pods.and_then(Result::ok);
+        let pods = record.ranges.as_ref().map(|all| all.pods.parse::<Cidr>()).and_then(Result::ok);
         let Some(pods) = pods.filter(|_| !is_needed && done.insert(instance)) else {
             continue;
         };
@@ -203,6 +204,9 @@ fn pid_in(dir: &Path) -> Option<Pid> {
     let line = fs::read(format!("/proc/{}/cmdline", pid.trim())).ok()?;
     let wanted = dir.as_os_str().as_encoded_bytes();
     let uses_dir = line.split(|byte| *byte == 0).any(|arg| arg == wanted);
-    let pid = pid.trim().parse().ok().filter(|_| uses_dir)?;
+    let pid = pid.trim().parse().ok()?;
+    if !uses_dir {
+        return None;
+    }
     Pid::from_raw(pid)
 }

@@ -55,8 +55,8 @@ pub async fn scan(docker_host: &str) -> Result<Vec<AgentResources>, ScanError> {
         .map(|note| (note.process.runs(), note))
         .map(|(runs, note)| (note, runs))
         .collect();
-    let hosts = notes.iter().map(|(note, _)| note.docker_host.as_str());
-    let hosts: BTreeSet<&str> = hosts.chain([docker_host]).collect();
+    let hosts: BTreeSet<&str> =
+        notes.iter().map(|(note, _)| note.docker_host.as_str()).chain([docker_host]).collect();
     let mut objects = Vec::new();
     for host in hosts {
         objects.extend(objects_of(host, host == docker_host).await?);

@@ -13,7 +13,6 @@ fn note(name: &str, dir: &str, ends_with_process: bool) -> AgentRecord {
 const AGENT: &str = "skiff-a1b2c3-n1";
 const OTHER: &str = "skiff-ffffff-n1";
 
-#[expect(clippy::too_many_lines, reason = "a table, a row for each case")]
 #[test]
 fn an_agent_is_gone_only_where_that_is_certain() {
     let runs = Some((note(AGENT, "/d", false), true));

@@ -95,7 +95,7 @@ pub fn seccomp_file<'a>(spec: &'a PodSpec, container: &'a Container) -> Option<&
     let pod = spec.security_context.as_ref();
     let profile = own.or_else(|| pod.and_then(|context| context.seccomp_profile.as_ref()))?;
     let name = profile.localhost_profile.as_deref();
-    name.filter(|_| profile.type_ == "Localhost")
+    if profile.type_ == "Localhost" { name } else { None }
 }
 
 fn profile(kind: &str, custom: Option<String>) -> Profile {
@@ -138,8 +138,10 @@ fn with_group(
 }
 
 fn names(list: Option<Vec<String>>) -> Vec<String> {
-    let list = list.unwrap_or_default().into_iter();
-    list.map(|name| name.trim_start_matches("CAP_").to_owned()).collect()
+    list.unwrap_or_default()
+        .into_iter()
+        .map(|name| name.trim_start_matches("CAP_").to_owned())
+        .collect()
 }
 
 fn check_not_root(run_as_user: Option<i64>, image_user: &str) -> Result<(), SecurityError> {

@@ -52,7 +52,10 @@ impl Addresses {
     /// before the first listing, and if no address is free.
     pub(super) fn reserve(&self, subnet: Cidr) -> Option<Reservation<'_>> {
         let mut state = self.lock();
-        let range = upper_half(subnet).filter(|_| state.is_listed)?;
+        let range = upper_half(subnet)?;
+        if !state.is_listed {
+            return None;
+        }
         let later = range.clone().filter(|bits| *bits > state.last);
         let address = later
             .chain(range)

@@ -66,8 +66,7 @@ pub(super) async fn mark(
 /// Extracts the image names from Docker's load output.
 fn names(output: &str) -> Vec<String> {
     let name = |line: &str| {
-        let mut prefixes = LOADED_PREFIXES.iter();
-        prefixes.find_map(|prefix| Some(line.strip_prefix(prefix)?.trim().to_owned()))
+        LOADED_PREFIXES.iter().find_map(|prefix| Some(line.strip_prefix(prefix)?.trim().to_owned()))
     };
     output.lines().filter_map(name).collect()
 }

@@ -85,7 +85,9 @@ pub(super) fn container(
     }
     let mut labels = owner.container_labels(&spec.container, &spec.sandbox, &spec.spec_hash);
     labels.extend([devices_label(&spec.devices)]);
-    labels.extend(spec.oom_group.then(|| (OOM_GROUP.to_owned(), String::new())));
+    if spec.oom_group {
+        labels.insert(OOM_GROUP.to_owned(), String::new());
+    }
     let env = spec.env.iter().map(|(key, value)| format!("{key}={value}"));
     secure(&mut host, &spec.security);
     Ok(ContainerCreateBody {
@@ -221,8 +223,11 @@ fn users(of_host: bool) -> Option<String> {
 /// Docker's user string: `USER` or `USER:GROUP`. With only a group it is `:GROUP`, and the caller prepends the image's
 /// user.
 fn user(spec: &ContainerSpec) -> Option<String> {
-    let user = spec.security.run_as_user.map(|user| user.to_string());
-    let user = user.or_else(|| spec.default_user.clone());
+    let user = spec
+        .security
+        .run_as_user
+        .map(|user| user.to_string())
+        .or_else(|| spec.default_user.clone());
     match spec.security.run_as_group {
         Some(group) => {
             let user = user.as_deref().and_then(|user| user.split(':').next());

@@ -30,8 +30,9 @@ pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<DiskUsage,
     let log = found.log_path.map(PathBuf::from);
     let home = log.as_deref().and_then(Path::parent).map(Path::to_owned);
     let mounts = found.mounts.into_iter().flatten();
-    let volumes = mounts.filter(|mount| mount.typ.as_deref() == Some("volume"));
-    let volumes = volumes.filter_map(|volume| Some(PathBuf::from(volume.source?)));
+    let volumes = mounts
+        .filter(|mount| mount.typ.as_deref() == Some("volume"))
+        .filter_map(|volume| Some(PathBuf::from(volume.source?)));
     let deleted = DiskUsage::deleted_by(id.0.to_string(), home.clone()).await;
     let mut used = DiskUsage::of(home.into_iter().chain(upper).chain(volumes).collect()).await;
     used.bytes = used.bytes.saturating_add(unscanned).saturating_add(deleted.bytes);

@@ -86,7 +86,6 @@ fn refused(
 mod tests {
     use super::*;
 
-    #[expect(clippy::too_many_lines, reason = "a table, a row for each answer")]
     #[test]
     fn docker_errors_are_classified() {
         let new = Subject::New { name: "skiff_n1_a_b_c_1_0", image: "shop:9" };

@@ -124,7 +124,7 @@ fn pull(image: &str, message: &str) -> PullFault {
         word.contains("://") || [image, name].contains(&word.trim_matches(['"', ',', ':']))
     };
     let words = message.split(' ').map(|word| if is_name(&word) { "_:" } else { word });
-    find(PULL, &Vec::from_iter(words).join(" ")).unwrap_or(PullFault::Other)
+    find(PULL, &words.into_iter().collect::<Vec<_>>().join(" ")).unwrap_or(PullFault::Other)
 }
 
 fn start(message: &str) -> StartFault {

@@ -198,7 +198,7 @@ impl Freezer {
         program: &Path,
         record: &Path,
     ) -> io::Result<Child> {
-        let ids = Vec::from_iter(ids.iter().map(|id| &*id.0));
+        let ids: Vec<_> = ids.iter().map(|id| &*id.0).collect();
         fs::write(record, ids.join("\n"))?;
         Command::new(program)
             .arg0("skiff")

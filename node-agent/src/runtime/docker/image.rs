@@ -119,8 +119,7 @@ impl Layers {
     }
 
     fn sum(&self) -> (u64, u64) {
-        let layers = self.0.values();
-        layers.fold((0, 0), |(done, total), layer| (done + layer.0, total + layer.1))
+        self.0.values().fold((0, 0), |(done, total), layer| (done + layer.0, total + layer.1))
     }
 }
 

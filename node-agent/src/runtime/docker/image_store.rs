@@ -80,8 +80,12 @@ impl ImageStore {
         let is_fetched = |name: &String| ImageName::parse(name).name == FETCHED;
         let has_origin = !self.is_containerd || image.repo_tags.iter().any(is_fetched);
         let digests = image.repo_digests.into_iter().filter(|_| has_origin);
-        let names = image.repo_tags.into_iter().chain(digests);
-        let names: Vec<_> = names.filter(|name| !name.contains("<none>")).collect();
+        let names: Vec<_> = image
+            .repo_tags
+            .into_iter()
+            .chain(digests)
+            .filter(|name| !name.contains("<none>"))
+            .collect();
         let named = !names.is_empty();
         named.then(|| ImageSummary { id: image.id.into(), names, size_bytes: size(image.size) })
     }

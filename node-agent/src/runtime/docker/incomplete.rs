@@ -34,8 +34,11 @@ pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<ImageInspect
     remove(docker, &id).await?;
     let container = container?;
     let options = ListImagesOptionsBuilder::default().digests(true).build();
-    let mut images = docker.list_images(Some(options)).await?.into_iter();
-    let listed = images.find(|one| Some(&one.id) == container.image.as_ref());
+    let listed = docker
+        .list_images(Some(options))
+        .await?
+        .into_iter()
+        .find(|one| Some(&one.id) == container.image.as_ref());
     let listed = listed.unwrap_or_default();
     let config = container.config.unwrap_or_default();
     Ok(ImageInspect {

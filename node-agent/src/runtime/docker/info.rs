@@ -6,8 +6,7 @@ use crate::runtime::RuntimeInfo;
 
 pub(super) fn runtime_info(info: SystemInfo) -> RuntimeInfo {
     // Each option looks like `name=seccomp,profile=default`.
-    let security = info.security_options.unwrap_or_default().into_iter();
-    let security = security.filter_map(|option| {
+    let security = info.security_options.unwrap_or_default().into_iter().filter_map(|option| {
         let name = option.strip_prefix("name=")?;
         Some(name.split(',').next()?.to_owned())
     });

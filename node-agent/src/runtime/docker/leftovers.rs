@@ -75,8 +75,12 @@ impl DockerLeftovers {
     /// # Errors
     /// Docker does not respond.
     pub(crate) async fn ranges(&self) -> Result<Vec<String>, RuntimeError> {
-        let networks = self.list_networks(&HashMap::new()).await?.into_iter();
-        let ranges = networks.filter_map(|one| one.ipam?.config).flatten();
+        let ranges = self
+            .list_networks(&HashMap::new())
+            .await?
+            .into_iter()
+            .filter_map(|one| one.ipam?.config)
+            .flatten();
         Ok(ranges.filter_map(|range| range.subnet).collect())
     }
 

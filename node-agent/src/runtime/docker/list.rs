@@ -181,19 +181,19 @@ impl InspectionCache {
             .try_filter_map(|found| std::future::ready(Ok(found)))
             .try_collect()
             .await?;
-        let known = found.iter().filter_map(|(listed, (_, detail))| {
-            let detail = detail.clone()?;
-            Some((Arc::clone(&listed.id), detail))
-        });
-        let known: HashMap<_, _> = known.collect();
-        let oom_groups = known.values().filter_map(|known| known.oom_group.as_ref());
-        oom_groups.for_each(OomGroup::enable);
+        let known: HashMap<_, _> = found
+            .iter()
+            .filter_map(|(listed, (_, detail))| {
+                let detail = detail.clone()?;
+                Some((Arc::clone(&listed.id), detail))
+            })
+            .collect();
+        known.values().filter_map(|known| known.oom_group.as_ref()).for_each(OomGroup::enable);
         *self.lock() = known;
         let roots = self.lock().values().filter_map(|known| known.root.clone()).collect();
         self.roots.start(roots);
         self.failures.retain(&ids);
-        let states = found.into_iter().map(|(listed, seen)| (listed.id, seen));
-        Ok(states.collect())
+        Ok(found.into_iter().map(|(listed, seen)| (listed.id, seen)).collect())
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Arc<str>, Inspection>> {
@@ -255,7 +255,10 @@ impl InspectionCache {
                 .filter(|_| running && labels.contains_key(OOM_GROUP))
                 .and_then(|pid| OomGroup::of(&listed.id, pid));
             let adopt = || {
-                let pid = pid.filter(|_| running)?;
+                let pid = pid?;
+                if !running {
+                    return None;
+                }
                 self.exits.watch(ContainerId(Arc::clone(&listed.id)), pid).map(Arc::new)
             };
             let same_run = known.filter(|known| known.state == state);

@@ -208,8 +208,7 @@ pub(super) fn devices_label(devices: &[Device]) -> (String, String) {
 /// Parses the label with a container's exclusive devices.
 pub(super) fn devices(labels: &Labels) -> Vec<Device> {
     let names = labels.get(DEVICES).into_iter();
-    let names = names.flat_map(|names| names.split(','));
-    names.filter_map(|name| name.parse().ok()).collect()
+    names.flat_map(|names| names.split(',')).filter_map(|name| name.parse().ok()).collect()
 }
 
 /// The agent that created the object with these labels.

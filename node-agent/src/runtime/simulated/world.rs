@@ -160,8 +160,8 @@ impl World {
 
     pub(super) fn list(&self) -> Observed {
         let mut sandboxes: Vec<_> = self.sandboxes.values().cloned().collect();
-        let containers = self.containers.values().map(|entry| entry.seen.clone());
-        let mut containers: Vec<_> = containers.collect();
+        let mut containers: Vec<_> =
+            self.containers.values().map(|entry| entry.seen.clone()).collect();
         sandboxes.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
         containers.sort_by(|a, b| (a.created_at, &a.id).cmp(&(b.created_at, &b.id)));
         Observed { sandboxes, containers }
@@ -177,12 +177,13 @@ impl World {
             let name = format!("{}_POD_{}", spec.pod, spec.attempt);
             return Err(RuntimeError::NameTaken { step: RuntimeOperation::CreateSandbox, name });
         }
-        let ip = match spec.host_network {
-            true => None,
-            false => Some(self.free_address().ok_or_else(|| RuntimeError::Refused {
+        let ip = if spec.host_network {
+            None
+        } else {
+            Some(self.free_address().ok_or_else(|| RuntimeError::Refused {
                 step: RuntimeOperation::StartSandbox,
                 message: format!("no available IPv4 addresses on {}", self.subnet),
-            })?),
+            })?)
         };
         let id = SandboxId(self.id());
         let sandbox = ObservedSandbox {

@@ -12,8 +12,7 @@ fn servers(names: &str) -> Vec<Server> {
 }
 
 fn words<'a>(servers: impl IntoIterator<Item = &'a Server>) -> String {
-    let names = servers.into_iter().map(Server::host);
-    names.collect::<Vec<_>>().join(" ")
+    servers.into_iter().map(Server::host).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -76,8 +75,8 @@ async fn a_list_is_learned_and_kept() {
         servers_changed: Arc::default(),
     };
     let list = |names: &str| {
-        let named = names.split_whitespace().map(|n| serde_json::json!({"address": n}));
-        let named: Vec<_> = named.collect();
+        let named: Vec<_> =
+            names.split_whitespace().map(|n| serde_json::json!({"address": n})).collect();
         let list = serde_json::json!({"servers": named, "leader": 1, "authorities": []});
         (200, list.to_string())
     };

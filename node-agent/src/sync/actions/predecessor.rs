@@ -27,8 +27,7 @@ pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String
             Some(other) if other.deletion.is_none() || are_partners(pod, other) => return None,
             Some(other) => {
                 let spec = json!(other.wire.spec);
-                let mut all = written(&spec).map(|(_, data)| data);
-                all.find(|data| own.contains(data))?
+                written(&spec).map(|(_, data)| data).find(|data| own.contains(data))?
             }
             // The other pod's spec is gone, so assume a conflict. That pod is killed within `ORPHAN_GRACE`.
             None => own.first()?.clone(),
@@ -42,6 +41,5 @@ pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String
 
 /// Whether two pods run different Compose services. Those share a volume on purpose, and neither replaces the other.
 fn are_partners(one: &DesiredPod, other: &DesiredPod) -> bool {
-    let names = service_name(&one.wire).zip(service_name(&other.wire));
-    names.is_some_and(|(one, other)| one != other)
+    service_name(&one.wire).zip(service_name(&other.wire)).is_some_and(|(one, other)| one != other)
 }

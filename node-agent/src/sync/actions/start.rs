@@ -62,9 +62,12 @@ impl<'a> Starter<'a> {
             let newest = self.observed.latest(&container.container.name);
             newest.is_some_and(|newest| newest.id == container.id)
         };
-        let why = |container: &ObservedContainer| match self.is_current(container) {
-            false => Some(StopReason::SandboxLost),
-            true => (!is_newest(container)).then_some(StopReason::Duplicate),
+        let why = |container: &ObservedContainer| {
+            if self.is_current(container) {
+                (!is_newest(container)).then_some(StopReason::Duplicate)
+            } else {
+                Some(StopReason::SandboxLost)
+            }
         };
         let running = self.observed.all().filter(|one| is_running(one));
         let stops: Vec<Stop> =

@@ -141,7 +141,6 @@ fn decided(pod: &DesiredPod, observed: &ObservedPod) -> PodActions {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn pods_are_brought_to_running() {
     let cases = [
         // Columns: case name, restart policy, containers, observed state, expected actions.
@@ -190,7 +189,6 @@ fn pods_are_brought_to_running() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn lost_sandboxes_are_replaced() {
     let cases = [
         ("all containers start anew", "Always", "a", "sb0! a0=137", "+sb1 +a1 ~sb0"),
@@ -237,7 +235,6 @@ fn lost_sandboxes_are_replaced() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn finished_pods_are_stopped() {
     let terminal = |pod: &mut DesiredPod| pod.terminal = true;
     let late = |pod: &mut DesiredPod| pod.deadline = Some(at(1));
@@ -362,7 +359,6 @@ fn probes_and_new_images_end_containers() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn failed_starts_back_off() {
     let failures = |container: &str, seconds_ago| {
         let mut failures = Failures::default();

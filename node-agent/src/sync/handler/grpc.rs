@@ -230,7 +230,10 @@ fn decode_response(framed: &[u8]) -> Option<u64> {
     let mut message = framed;
     let is_plain = message.try_get_u8().ok()? == 0;
     let length = usize::try_from(message.try_get_u32().ok()?).ok()?;
-    let mut message = message.get(..length).filter(|_| is_plain)?;
+    let mut message = message.get(..length)?;
+    if !is_plain {
+        return None;
+    }
     let mut state = 0;
     while message.has_remaining() {
         let key = varint(&mut message)?;

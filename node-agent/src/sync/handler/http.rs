@@ -107,7 +107,10 @@ struct Redirect {
 /// The redirect in a response, if it has one that can be followed.
 fn redirect(from: &Url, response: &Response<Bytes>) -> Result<Option<Redirect>, HandlerError> {
     let is_followed = matches!(response.status().as_u16(), 301..=303 | 307 | 308);
-    let Some(location) = response.headers().get(LOCATION).filter(|_| is_followed) else {
+    if !is_followed {
+        return Ok(None);
+    }
+    let Some(location) = response.headers().get(LOCATION) else {
         return Ok(None);
     };
     let shown = String::from_utf8_lossy(location.as_bytes());

@@ -22,9 +22,10 @@ pub(in crate::sync) async fn grade(check: &Check, address: SocketAddr) -> (Grade
             let location = head.headers.get(LOCATION);
             let location = location.and_then(|value| value.to_str().ok());
             let grade = check.grade(head.status.as_u16(), location.unwrap_or_default());
-            match grade == Grade::Rejected && head.status.is_redirection() {
-                true => (grade, "a redirect to itself".to_owned()),
-                false => (grade, head.status.to_string()),
+            if grade == Grade::Rejected && head.status.is_redirection() {
+                (grade, "a redirect to itself".to_owned())
+            } else {
+                (grade, head.status.to_string())
             }
         }
         Ok(Err(error)) => (Grade::NoAnswer, format!("no answer: {error}")),
@@ -47,14 +48,12 @@ async fn send(check: &Check, address: SocketAddr) -> Result<response::Parts, Han
 }
 
 fn request(check: &Check) -> Result<Request<Full<Bytes>>, http::Error> {
-    let request = match check.http2 {
-        true => Request::get(format!("http://{}{}", check.host, check.path())),
-        false => Request::get(check.path()).header(HOST, &check.host),
+    let request = if check.http2 {
+        Request::get(format!("http://{}{}", check.host, check.path()))
+    } else {
+        Request::get(check.path()).header(HOST, &check.host)
     };
-    let (scheme, port) = match check.https {
-        true => ("https", "443"),
-        false => ("http", "80"),
-    };
+    let (scheme, port) = if check.https { ("https", "443") } else { ("http", "80") };
     request
         .header(http::header::USER_AGENT, USER_AGENT)
         .header(ACCEPT, "*/*")

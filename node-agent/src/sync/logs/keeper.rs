@@ -130,8 +130,12 @@ impl Keeper {
 /// The uids of the node's pods, and a hash of its containers; `None` until the pods are known.
 fn summary(view: &View) -> Option<(BTreeSet<Arc<str>>, u64)> {
     let uids = view.desired.pods.keys().chain(view.observed_pods.keys());
-    let containers = view.observed_pods.values().flat_map(|pod| pod.all());
-    let containers: Vec<_> = containers.map(|container| &container.id).collect();
+    let containers: Vec<_> = view
+        .observed_pods
+        .values()
+        .flat_map(|pod| pod.all())
+        .map(|container| &container.id)
+        .collect();
     let is_known = view.desired.synced;
     is_known.then(|| (uids.cloned().collect(), digest(&containers)))
 }

@@ -106,16 +106,15 @@ impl KeptLogs {
             found.is_some_and(|found| uid.is_empty() || found == uid)
         };
         let read = |dir: PathBuf| {
-            let runs = self.current_runs(&dir).into_iter();
-            let runs: Vec<KeptRun> = runs.map(|file| file.run).collect();
+            let runs: Vec<KeptRun> =
+                self.current_runs(&dir).into_iter().map(|file| file.run).collect();
             if runs.is_empty() && uid.is_empty() {
                 return None;
             }
             let receipt = fs::read_to_string(dir.join(RECEIPT)).ok()?;
             Some(KeptPod { receipt, runs })
         };
-        let dirs = entries(&self.dir).filter(is_wanted);
-        dirs.filter_map(read).collect()
+        entries(&self.dir).filter(is_wanted).filter_map(read).collect()
     }
 
     fn current_runs(&self, pod_dir: &Path) -> Vec<RunFile> {
@@ -197,8 +196,7 @@ fn runs_in(pod_dir: &Path, now: SystemTime) -> Vec<RunFile> {
 
 /// The paths in a directory; none if it cannot be read.
 pub(super) fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path())
+    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
 fn last_name(path: &Path) -> &str {

@@ -60,8 +60,8 @@ pub(super) fn find<'a>(
 ) -> Option<&'a Arc<str>> {
     let before =
         |uid: &str| baseline.and_then(|baseline| baseline.pods.get(uid)).map_or(0, |pod| pod.used);
-    let grown =
-        Vec::from_iter(pods.iter().filter(|(uid, pod)| pod.is_evictable && pod.used > before(uid)));
+    let grown: Vec<_> =
+        pods.iter().filter(|(uid, pod)| pod.is_evictable && pod.used > before(uid)).collect();
     let held: u64 = grown.iter().map(|(_, pod)| pod.used).sum();
     let growth: u64 = grown.iter().map(|(uid, pod)| pod.used - before(uid)).sum();
     // A pod that replaces another has not grown by its whole size.

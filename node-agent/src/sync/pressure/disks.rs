@@ -87,7 +87,7 @@ impl FileSystem {
             all.push(DiskUsage::of(volumes.empty_dirs_on_disk(pod)).await);
         }
         if self.has_containers {
-            for container in Vec::from_iter(observed.all()) {
+            for container in observed.all().collect::<Vec<_>>() {
                 match runtime.disk_use(&container.id).await {
                     Err(RuntimeError::Unreachable { .. } | RuntimeError::TimedOut { .. }) => {
                         return None;
@@ -139,7 +139,9 @@ impl FileSystem {
         let mut usages = self.stored(volumes, view).await;
         let mut is_docker_down = view.is_docker_down;
         for (uid, pod) in &view.desired.pods {
-            if let Some(observed) = view.observed_pods.get(uid).filter(|_| !is_docker_down) {
+            if let Some(observed) = view.observed_pods.get(uid)
+                && !is_docker_down
+            {
                 let found = self.pod_usages(runtime, volumes, pod, observed).await;
                 is_docker_down = found.is_none();
                 usages.extend(found.into_iter().flatten().map(|usage| (pod_consumer(pod), usage)));
@@ -176,7 +178,7 @@ fn largest(
     let rest = used_bytes.saturating_sub(sums.values().sum());
     sums.insert(DiskConsumer::Images, image_bytes.min(rest));
     sums.insert(DiskConsumer::Other, rest.saturating_sub(image_bytes));
-    let mut all = Vec::from_iter(sums.into_iter().filter(|(_, bytes)| *bytes > 0));
+    let mut all: Vec<_> = sums.into_iter().filter(|(_, bytes)| *bytes > 0).collect();
     all.sort_unstable_by_key(|(_, bytes)| Reverse(*bytes));
     all.truncate(REPORTED_MAX);
     all
@@ -195,7 +197,7 @@ mod tests {
         ];
         for (name, images, expected) in cases {
             let found = largest(vec![pod(20), pod(40)], images, 100);
-            let shown = Vec::from_iter(found.iter().map(|(who, bytes)| format!("{who} {bytes}")));
+            let shown: Vec<_> = found.iter().map(|(who, bytes)| format!("{who} {bytes}")).collect();
             assert_eq!(shown.join(", "), expected, "{name}");
         }
     }

@@ -182,7 +182,7 @@ impl HostMonitor {
         }
         let rest_used = gauge.total.saturating_sub(gauge.free).saturating_sub(users.values().sum());
         let named = users.into_iter().map(|(consumer, used)| (consumer.to_string(), used));
-        let mut users = Vec::from_iter(named.chain([(rest.into(), rest_used)]));
+        let mut users: Vec<_> = named.chain([(rest.into(), rest_used)]).collect();
         users.sort_by_key(|(_, used)| Reverse(*used));
         let shares =
             users.iter().map(|(name, used)| (name, used.saturating_mul(100) / gauge.total.max(1)));
@@ -190,6 +190,10 @@ impl HostMonitor {
             .filter(|(_, percent)| *percent > 0)
             .take(NAMED_MAX)
             .map(|(name, percent)| format!("{percent}% by {name}"));
-        format!("{} Used: {}.", resource.shortage(), Vec::from_iter(named).join("; "))
+        format!(
+            "{} Used: {}.",
+            resource.shortage(),
+            named.into_iter().collect::<Vec<_>>().join("; ")
+        )
     }
 }

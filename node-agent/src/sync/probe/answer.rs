@@ -23,7 +23,10 @@ impl Prober {
     pub(super) async fn until_answered(&self) {
         let pod = &self.pod.wire;
         let has_passed = Answer::of(pod).is_some_and(|answer| answer.has_passed);
-        let Some(mut check) = Check::of(pod).filter(|_| !has_passed) else {
+        if has_passed {
+            return;
+        }
+        let Some(mut check) = Check::of(pod) else {
             return;
         };
         let Some(address) = self.http_address() else {
@@ -75,9 +78,7 @@ impl Prober {
         };
         let protocol = port.app_protocol.as_deref();
         check.http2 |= protocol.is_some_and(|name| HTTP2.contains(&name));
-        let backends = catalog.backends(&key, port).into_iter();
-        let pods = backends.filter(|one| one.pod_name.is_some());
-        let addresses = pods.map(|one| SocketAddr::new(one.address, one.port));
-        addresses.take(RUNNING_ASKED_MAX).collect()
+        let pods = catalog.backends(&key, port).into_iter().filter(|one| one.pod_name.is_some());
+        pods.map(|one| SocketAddr::new(one.address, one.port)).take(RUNNING_ASKED_MAX).collect()
     }
 }

@@ -66,7 +66,9 @@ impl Reconciler {
                 };
                 let is_interrupted = before.get(&one.id).copied().unwrap_or_else(is_new_fault);
                 state.faults.exits.insert(one.id.clone(), is_interrupted);
-                observed.interrupted.extend(is_interrupted.then(|| one.id.clone()));
+                if is_interrupted {
+                    observed.interrupted.insert(one.id.clone());
+                }
             }
         }
         for pod in desired.pods.values_mut().filter(|_| desired.is_halting) {

@@ -117,13 +117,18 @@ impl Reconciler {
             view.desired = known.clone();
             view.is_docker_down = true;
         });
-        let hit = view.desired.pods.iter().filter(|(uid, pod)| {
-            let observed = view.observed_pods.get(*uid);
-            observed.is_some_and(|observed| has_lost_container(pod, observed, &health))
-                && known.pods.get(*uid).is_some_and(|pod| !is_lost(pod))
-                && state.outage.reported.insert(Arc::clone(uid))
-        });
-        let hit: Vec<&DesiredPod> = hit.map(|(_, pod)| &**pod).collect();
+        let hit: Vec<&DesiredPod> = view
+            .desired
+            .pods
+            .iter()
+            .filter(|(uid, pod)| {
+                let observed = view.observed_pods.get(*uid);
+                observed.is_some_and(|observed| has_lost_container(pod, observed, &health))
+                    && known.pods.get(*uid).is_some_and(|pod| !is_lost(pod))
+                    && state.outage.reported.insert(Arc::clone(uid))
+            })
+            .map(|(_, pod)| &**pod)
+            .collect();
         let now = (self.tools.clock)();
         for (pod, mut status) in self.statuses_of(state, hit.into_iter(), &view.observed_pods, now)
         {

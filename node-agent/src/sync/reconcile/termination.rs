@@ -83,8 +83,7 @@ async fn read(tools: &PodServices, container: &ObservedContainer) -> Termination
 /// Reads a termination message file. The container controls its size, so at most `MESSAGE_MAX` bytes are read.
 async fn message(path: PathBuf) -> io::Result<String> {
     let mut kept = Vec::new();
-    let mut file = File::open(path).await?.take(MESSAGE_MAX as u64);
-    file.read_to_end(&mut kept).await?;
+    File::open(path).await?.take(MESSAGE_MAX as u64).read_to_end(&mut kept).await?;
     Ok(String::from_utf8_lossy(&kept).trim_end().to_owned())
 }
 

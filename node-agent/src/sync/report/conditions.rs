@@ -67,8 +67,9 @@ fn permanent(
     let listed = |reason, status: &str, names: &str| {
         (!names.is_empty()).then(|| (reason, format!("containers with {status} status: [{names}]")))
     };
-    let unready = over.map(|reason| (reason, String::new()));
-    let unready = unready.or_else(|| listed("ContainersNotReady", "unready", progress.unready));
+    let unready = over
+        .map(|reason| (reason, String::new()))
+        .or_else(|| listed("ContainersNotReady", "unready", progress.unready));
     let closed = closed_gates(spec, known);
     let gated = (!closed.is_empty()).then(|| ("ReadinessGatesNotReady", closed.join(", ")));
     let incomplete = listed("ContainersNotInitialized", "incomplete", progress.incomplete);

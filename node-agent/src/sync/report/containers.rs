@@ -41,8 +41,10 @@ impl ContainerReport {
 
 /// The statuses of all containers, in start order.
 pub(super) fn report(inputs: &StatusInputs<'_>) -> Vec<ContainerReport> {
-    let parts = inputs.pod.parts.iter();
-    parts
+    inputs
+        .pod
+        .parts
+        .iter()
         .map(|part| {
             let mut reported = one(inputs, part);
             set_resources(inputs, part, &mut reported.status);
@@ -126,14 +128,14 @@ fn last_state(
 ) -> Option<WireState> {
     let known = || {
         let known = inputs.pod.known_status(&latest.container.name)?;
-        match known.container_id == Some(wire_id(inputs, latest)) {
-            true => known.last_state.clone(),
-            false => removed_run(known),
+        if known.container_id == Some(wire_id(inputs, latest)) {
+            known.last_state.clone()
+        } else {
+            removed_run(known)
         }
     };
     let seen = dead.and_then(|dead| terminated(inputs, dead));
-    let seen = seen.map(|ended| WireState { terminated: Some(ended), ..WireState::default() });
-    seen.or_else(known)
+    seen.map(|ended| WireState { terminated: Some(ended), ..WireState::default() }).or_else(known)
 }
 
 /// The final state of the newest run of a stored status, after its container was removed.
@@ -230,8 +232,7 @@ fn assumed_exit(exit_code: i32, reason: &str, message: &str) -> WireState {
 
 /// Whether an earlier init container has not completed yet.
 fn awaits_init(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> bool {
-    let parts = inputs.pod.parts.iter();
-    let mut before = parts.take_while(|other| other.name != part.name);
+    let mut before = inputs.pod.parts.iter().take_while(|other| other.name != part.name);
     before.any(|other| other.role == Role::Init && !is_done(inputs, other))
 }
 
@@ -244,9 +245,10 @@ fn waiting_to_start(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> WireS
 /// The reason of a container that is being prepared. In a pod with init containers it is the same for all containers.
 fn starting(inputs: &StatusInputs<'_>) -> &'static str {
     let mut roles = inputs.pod.parts.iter().map(|part| part.role);
-    match roles.any(|role| matches!(role, Role::Init | Role::Sidecar)) {
-        true => "PodInitializing",
-        false => "ContainerCreating",
+    if roles.any(|role| matches!(role, Role::Init | Role::Sidecar)) {
+        "PodInitializing"
+    } else {
+        "ContainerCreating"
     }
 }
 

@@ -69,11 +69,13 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
         return ("Running", Cause::default());
     }
     // A pod that is being deleted terminates when its containers exit, regardless of its restart policy.
-    match mains().all(ContainerReport::has_succeeded) {
+    if mains().all(ContainerReport::has_succeeded) && inputs.pod.is_halting {
         // A program that exits cleanly on the stop signal has not done its work.
-        true if inputs.pod.is_halting => ("Failed", Cause::shutdown()),
-        true => ("Succeeded", Cause::default()),
-        false => ("Failed", Cause::default()),
+        ("Failed", Cause::shutdown())
+    } else if mains().all(ContainerReport::has_succeeded) {
+        ("Succeeded", Cause::default())
+    } else {
+        ("Failed", Cause::default())
     }
 }
 

@@ -112,7 +112,7 @@ fn show(status: &PodStatus) -> String {
         .filter(|condition| condition.status == "True" && condition.type_ != "PodScheduled")
         .map(|condition| condition.type_.as_str())
         .collect();
-    let containers = status
+    let containers: Vec<String> = status
         .init_container_statuses
         .iter()
         .flatten()
@@ -128,8 +128,8 @@ fn show(status: &PodStatus) -> String {
                 _ => "nothing".into(),
             };
             format!("{}#{} {word}", container.name, container.restart_count)
-        });
-    let containers: Vec<String> = containers.collect();
+        })
+        .collect();
     format!(
         "{} [{}] {}",
         status.phase.as_deref().unwrap_or(""),
@@ -253,7 +253,6 @@ fn a_container_that_the_agent_ends_to_start_it_anew_ends_no_pod() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn failures_are_shown_in_kubernetes_words() {
     let cases = [
         ("just failed to pull", FailureKind::Image, 1, "ErrImagePull"),
@@ -336,7 +335,6 @@ fn fields_written_by_others_stay_and_a_terminal_phase_is_final() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn a_pod_is_ready_once_all_its_gates_are_true() {
     let gates = json!([{"conditionType": "lb/up"}, {"conditionType": "warm"}]);
     let spec = json!({"containers": [{"name": "a"}], "readinessGates": gates});
@@ -367,9 +365,11 @@ fn a_pod_is_ready_once_all_its_gates_are_true() {
         ("", "a0=1", "False ContainersNotReady containers with unready status: [a]".into()),
     ];
     for (others, exists, expected) in cases {
-        let others = others.split_whitespace().filter_map(|word| word.split_once('='));
-        let others: Vec<Value> =
-            others.map(|(kind, status)| json!({"type": kind, "status": status})).collect();
+        let others: Vec<Value> = others
+            .split_whitespace()
+            .filter_map(|word| word.split_once('='))
+            .map(|(kind, status)| json!({"type": kind, "status": status}))
+            .collect();
         let pod = pod(spec.clone(), json!({"conditions": others}));
         let status = reported(&pod, &observed(exists), &Failures::default());
         let mut conditions = status.conditions.into_iter().flatten();
@@ -458,11 +458,12 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
     let mut observed = observed("sb0 a0+");
     let shown = |pod: &DesiredPod, observed: &ObservedPod, failures: &Failures| {
         let status = json!(reported(pod, observed, failures));
-        let conditions = status["conditions"].as_array().expect("a list").iter();
-        let resizes =
-            conditions.filter(|one| one["type"].as_str().expect("a type").contains("Resize"));
-        let resizes =
-            resizes.map(|one| format!("{} {} {}", one["type"], one["reason"], one["message"]));
+        let resizes = status["conditions"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter(|one| one["type"].as_str().expect("a type").contains("Resize"))
+            .map(|one| format!("{} {} {}", one["type"], one["reason"], one["message"]));
         let container = &status["containerStatuses"][0];
         let (has, granted) =
             (&container["resources"]["limits"]["cpu"], &container["allocatedResources"]["cpu"]);
@@ -511,7 +512,7 @@ fn the_status_and_the_agents_conditions_name_the_observed_generation() {
         let status = reported(&pod, &observed("sb0 a0+"), &Failures::default());
         assert_eq!(patch("u", &status)["status"]["observedGeneration"], generation);
         let conditions = status.conditions.iter().flatten();
-        let seen = Vec::from_iter(conditions.filter_map(|one| one.observed_generation));
+        let seen: Vec<_> = conditions.filter_map(|one| one.observed_generation).collect();
         assert_eq!(seen, [1, generation, generation, generation, generation]);
         pod.wire.status = Some(status);
     }

@@ -36,9 +36,11 @@ impl PodWorker {
         let volumes = self.tools.volumes.clone();
         let runtime = &*self.tools.runtime;
         let found = directories(runtime, &volumes, pod, Some(&self.observed)).await?;
-        let wanted = volumes_to_keep(&pod.wire).into_iter();
-        let named = wanted.map(|(path, name)| (path, format!("{}-{name}", pod.pod.uid)));
-        let named = Vec::from_iter(named.filter(|(_, name)| is_directory_name(name)));
+        let named: Vec<_> = volumes_to_keep(&pod.wire)
+            .into_iter()
+            .map(|(path, name)| (path, format!("{}-{name}", pod.pod.uid)))
+            .filter(|(_, name)| is_directory_name(name))
+            .collect();
         let now = (self.tools.clock)();
         let keep = move || {
             let mut moves = named.iter().filter_map(|(path, name)| Some((found.get(path)?, name)));

@@ -84,9 +84,12 @@ impl PodServices {
         let Some(name) = claimed.replicated() else {
             return Ok(true);
         };
-        let failed = |error| match Unusable::is(&error) {
-            true => unusable(pod, volume, &format!("volume {:?}: {error}", volume.name)),
-            false => not_mounted(volume, error),
+        let failed = |error| {
+            if Unusable::is(&error) {
+                unusable(pod, volume, &format!("volume {:?}: {error}", volume.name))
+            } else {
+                not_mounted(volume, error)
+            }
         };
         let space = self.runtime.mount_space().await?;
         let replicated = self.volumes.replicated().map_err(failed)?;

@@ -21,13 +21,21 @@ impl PodWorker {
         spec: &mut ContainerSpec,
     ) -> Result<(), ActionError> {
         let whole = pod.spec();
-        let mut all = whole.ephemeral_containers.iter().flatten().enumerate();
-        let Some((index, own)) = all.find(|(_, one)| one.name == wire.name) else {
+        let Some((index, own)) = whole
+            .ephemeral_containers
+            .iter()
+            .flatten()
+            .enumerate()
+            .find(|(_, one)| one.name == wire.name)
+        else {
             return Ok(());
         };
         let alone = PodSpec { containers: vec![wire.clone()], ..PodSpec::default() };
-        let mut unmet = pod.unmet.iter().map(ToString::to_string);
-        let unmet = unmet.find(|why| why.starts_with(&format!("{FIELD}[{index}]")));
+        let unmet = pod
+            .unmet
+            .iter()
+            .map(ToString::to_string)
+            .find(|why| why.starts_with(&format!("{FIELD}[{index}]")));
         let refusal = self.tools.policy.refusal(&alone).map(|(_, why)| why);
         if let Some(why) = unmet.or(refusal) {
             return Err(ActionError::failed(FailureKind::Config, why));

@@ -93,8 +93,7 @@ impl PodWorker {
     async fn logins(&self, pod: &DesiredPod, image: &str) -> Result<Vec<Login>, ActionError> {
         let secrets = pod.spec().image_pull_secrets.clone().unwrap_or_default();
         let names = secrets.iter().map(|secret| secret.name.as_str());
-        let wanted = names.clone().map(|name| Ref::new(RefKind::Secret, name));
-        let wanted = wanted.collect();
+        let wanted = names.clone().map(|name| Ref::new(RefKind::Secret, name)).collect();
         let refs = self.tools.fetch(&pod.pod.namespace, wanted).await?;
         let find = |name: &str| refs.get(RefKind::Secret, name);
         let missing: Vec<&str> = names.clone().filter(|name| find(name).is_none()).collect();

@@ -51,8 +51,14 @@ impl PodWorker {
         }
         let policy = &self.tools.policy;
         let lock = Arc::clone(&policy.device_lock).lock_owned().await;
-        let all = self.tools.runtime.list().await?.containers.into_iter();
-        let holders = all.filter(|one| !matches!(one.state, ContainerState::Exited { .. }));
+        let holders = self
+            .tools
+            .runtime
+            .list()
+            .await?
+            .containers
+            .into_iter()
+            .filter(|one| !matches!(one.state, ContainerState::Exited { .. }));
         let taken: Vec<Device> = holders.flat_map(|one| one.devices).collect();
         let devices = devices::choose(&policy.grants.devices, &taken, &wanted)
             .map_err(|why| ActionError::failed(FailureKind::Create, why))?;

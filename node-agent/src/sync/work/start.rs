@@ -34,10 +34,7 @@ impl PodWorker {
     fn check_support(&self, pod: &DesiredPod) -> Result<(), ActionError> {
         let spec = pod.spec();
         let is_foreign = spec.os.as_ref().is_some_and(|os| os.name != "linux");
-        let of_field = match is_foreign {
-            true => Rejection::OperatingSystem,
-            false => Rejection::Field,
-        };
+        let of_field = if is_foreign { Rejection::OperatingSystem } else { Rejection::Field };
         let unmet = pod.unmet.iter().filter(|one| !one.path.starts_with(ephemeral::FIELD));
         let (rejections, messages): (Vec<Rejection>, Vec<String>) = unmet
             .map(ToString::to_string)
@@ -114,8 +111,11 @@ impl PodWorker {
         let pod = self.wanted()?;
         let missing = || ActionError::Retry(format!("the pod has no container {name:?}"));
         let wire = pod.container(name).ok_or_else(missing)?;
-        let sandbox = self.observed.sandbox().map(|sandbox| sandbox.id.clone());
-        let sandbox = sandbox.ok_or_else(|| ActionError::Retry("the pod has no sandbox".into()))?;
+        let sandbox = self
+            .observed
+            .sandbox()
+            .map(|sandbox| sandbox.id.clone())
+            .ok_or_else(|| ActionError::Retry("the pod has no sandbox".into()))?;
         let image = self.ensure_image(&pod, wire).await?;
         let mut node = self.tools.node.clone();
         node.pod_ip = self.pod_ip(&pod).await?;

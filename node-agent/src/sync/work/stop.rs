@@ -193,9 +193,10 @@ impl PodWorker {
         let Some(hook) = hook.and_then(|hooks| hooks.pre_stop.as_ref()) else {
             return;
         };
-        let ip = match pod.host_network() {
-            true => self.tools.node.host_ip,
-            false => self.observed.sandbox().and_then(|sandbox| sandbox.ip),
+        let ip = if pod.host_network() {
+            self.tools.node.host_ip
+        } else {
+            self.observed.sandbox().and_then(|sandbox| sandbox.ip)
         };
         let target =
             HandlerTarget { runtime: Arc::clone(&self.tools.runtime), id: stop.id.clone(), ip };

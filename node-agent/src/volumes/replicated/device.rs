@@ -68,7 +68,7 @@ pub(super) fn run(command: &mut Command) -> io::Result<String> {
 /// The start of what a program printed, in one line.
 pub(super) fn quote(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
-    Vec::from_iter(text.split_whitespace().take(WORDS_MAX)).join(" ")
+    text.split_whitespace().take(WORDS_MAX).collect::<Vec<_>>().join(" ")
 }
 
 /// A loop device. The kernel removes it once it is neither open nor mounted, so a crash of the agent leaves none.

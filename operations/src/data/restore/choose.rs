@@ -117,7 +117,7 @@ pub(super) fn newest<'a>(
     let origin = |one: &'a Backup| (&one.cluster, is_all.then_some(&one.schedule));
     let latest: BTreeMap<_, _> =
         catalog.items.iter().filter(fits).map(|one| (origin(one), one)).collect();
-    match Vec::from_iter(latest.into_values()).as_slice() {
+    match latest.into_values().collect::<Vec<_>>().as_slice() {
         [only] => Ok(only),
         [] => {
             let when = at.map(|at| format!(" up to {}", at.rfc3339())).unwrap_or_default();
@@ -130,7 +130,7 @@ pub(super) fn newest<'a>(
                     if one.cluster == catalog.cluster { "this cluster" } else { &one.cluster };
                 format!("{} (schedule {} of {cluster})", one.id, one.schedule)
             };
-            let choices = Vec::from_iter(several.iter().map(describe)).join(", ");
+            let choices = several.iter().map(describe).collect::<Vec<_>>().join(", ");
             Err(DataFailure::SeveralSources(choices))
         }
     }

@@ -100,9 +100,10 @@ impl Request {
             Confinement { args: self, purpose, pod_range: Settings::of(network.data()).pods };
         let scope = Scope::Namespace { from: self.original.clone(), to: self.new.clone() };
         let options = Options { at: self.at, takes_newest: true, ..Options::default() };
-        let repository = match self.at.is_some() || purpose == Purpose::Drill {
-            true => Some(Repository::of(session, self.schedule.as_deref(), None).await?),
-            false => None,
+        let repository = if self.at.is_some() || purpose == Purpose::Drill {
+            Some(Repository::of(session, self.schedule.as_deref(), None).await?)
+        } else {
+            None
         };
         let repository = repository.as_ref();
         Box::pin(super::restore(session, repository, &options, &scope, Some(&confinement))).await

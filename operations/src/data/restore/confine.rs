@@ -216,12 +216,13 @@ impl Confinement<'_> {
 
     fn network_policy(&self) -> Value {
         let original = &self.args.original;
-        let peers = match self.args.allow_egress {
-            false => json!([{"podSelector": {}}]),
-            true => json!([
+        let peers = if self.args.allow_egress {
+            json!([
                 {"namespaceSelector": {"matchExpressions": [{"key": NAMESPACE_LABEL, "operator": "NotIn", "values": [original]}]}},
                 {"ipBlock": {"cidr": "0.0.0.0/0", "except": [self.pod_range.to_string()]}},
-            ]),
+            ])
+        } else {
+            json!([{"podSelector": {}}])
         };
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": NAME, "namespace": original},
             "spec": {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"to": peers}]}})

@@ -110,7 +110,8 @@ impl Restore<'_> {
     /// Switches the claims of each namespace together, and waits until their former pods are gone.
     pub(super) async fn switch_staged(&mut self) -> Result<(), Error> {
         let staged = std::mem::take(&mut self.staged);
-        let namespaces = BTreeSet::from_iter(staged.iter().map(|one| one.claim.namespace.clone()));
+        let namespaces: BTreeSet<_> =
+            staged.iter().map(|one| one.claim.namespace.clone()).collect();
         let mut all = Vec::new();
         for namespace in namespaces {
             let mut exchange = Exchange { namespace: namespace.to_string(), ..Exchange::default() };

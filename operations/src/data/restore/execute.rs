@@ -72,10 +72,7 @@ impl Restore<'_> {
     fn groups<'i, 'p>(&self, all: &'i [Item<'p>]) -> [Group<'i, 'p>; 3] {
         let place = |item: &Item<'_>| {
             let is_data = item.stage <= Stage::Claim && self.exchanges();
-            match item.stage == Stage::Admission {
-                true => 2,
-                false => u8::from(!is_data),
-            }
+            if item.stage == Stage::Admission { 2 } else { u8::from(!is_data) }
         };
         [0, 1, 2].map(|index| Group {
             items: all.iter().filter(|item| place(item) == index).collect(),

@@ -71,7 +71,7 @@ pub(super) fn of(
     if let Some(first) = unsaved.first() {
         return Err(DrillFailure::Unsaved(format!("{first}; {}", first.remedy())));
     }
-    let workloads = Vec::from_iter(items.iter().filter_map(Workload::of));
+    let workloads: Vec<_> = items.iter().filter_map(Workload::of).collect();
     let mut expected = Expectation::default();
     let mut excluded = BTreeSet::new();
     for (name, claim) in &backup.claims {
@@ -111,9 +111,9 @@ pub(super) fn of(
 
 impl Expectation {
     fn add_claim(&mut self, name: &str, workloads: &[Workload<'_>]) -> Result<(), DrillFailure> {
-        let users = Vec::from_iter(workloads.iter().filter(|one| one.claims.contains(name)));
+        let users: Vec<_> = workloads.iter().filter(|one| one.claims.contains(name)).collect();
         let running = users.iter().filter(|one| one.role == Role::Runs);
-        let openers = Vec::from_iter(running.map(|one| one.key.clone()));
+        let openers: Vec<_> = running.map(|one| one.key.clone()).collect();
         if !openers.is_empty() {
             self.openers.push(openers);
         } else if !users.is_empty() && users.iter().all(|one| one.role == Role::Job) {

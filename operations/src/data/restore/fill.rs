@@ -70,7 +70,7 @@ impl Restore<'_> {
                 Ok(())
             };
         }
-        let planned = Vec::from_iter(plan.items.iter().map(|one| &one.key));
+        let planned: Vec<_> = plan.items.iter().map(|one| &one.key).collect();
         check_users(self.session, key, self.args.restarts_pods, &planned).await
     }
 

@@ -36,7 +36,7 @@ fn unsaved_of(source: &RestoreSource, plan: &Plan<'_>, loaded: &BTreeSet<String>
     images.extend(plan.items.iter().flat_map(never_pulled));
     let named = source.backup.unsaved.iter().filter(|one| one.what == What::Image);
     images.extend(named.map(|one| one.name.clone()));
-    let listed = source.list.get("images").filter(|_| source.backup.images.is_some());
+    let listed = if source.backup.images.is_some() { source.list.get("images") } else { None };
     let saved = listed.and_then(|listed| Vec::<Record>::deserialize(listed).ok());
     for record in saved.unwrap_or_default() {
         images.remove(&record.canonical());
@@ -62,7 +62,7 @@ impl Restore<'_> {
     ) -> Result<(), Error> {
         let catalog = self.image_catalog().await?.items;
         let held = catalog.iter().filter(|entry| !entry.nodes.is_empty());
-        let loaded = BTreeSet::from_iter(held.map(|entry| entry.record.canonical()));
+        let loaded: BTreeSet<_> = held.map(|entry| entry.record.canonical()).collect();
         let unsaved = unsaved_of(source, plan, &loaded);
         if let Some(drill) = self.clone.filter(|one| one.purpose == Purpose::Drill) {
             let namespace = &drill.args.original;
@@ -98,7 +98,7 @@ impl Restore<'_> {
             serde_json::from_value(listed.clone()).map_err(ClientError::Decode)?;
         let of =
             |item: &Item<'_>| pod_template(item.key.kind).map(|at| of_template(&item.object, at));
-        let used = Vec::from_iter(plan.items.iter().filter_map(of).flatten());
+        let used: Vec<_> = plan.items.iter().filter_map(of).flatten().collect();
         records.retain(|record| {
             matches!(self.scope, Scope::All) || used.contains(&record.canonical())
         });

@@ -139,7 +139,7 @@ fn names_a_service(old: &Key, object: &Value) -> bool {
 fn has_name_in(text: &str, namespace: &str) -> bool {
     let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     text.split(|c| !is_of_name(c)).any(|name| {
-        let labels = Vec::from_iter(name.split('.'));
+        let labels: Vec<_> = name.split('.').collect();
         let is_short =
             matches!(labels[..], [service, last] if !service.is_empty() && last == namespace);
         is_short || labels.windows(2).any(|pair| pair == [namespace, "svc"])

@@ -130,8 +130,13 @@ pub(super) fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
         let defines = |one: &&CustomResourceDefinition| {
             one.spec().group() == group && one.spec().names().kind() == name
         };
-        let mut all = definitions.iter().map(|one| CustomResourceDefinition::of(one));
-        let plural = all.find(defines)?.spec().names().plural();
+        let plural = definitions
+            .iter()
+            .map(|one| CustomResourceDefinition::of(one))
+            .find(defines)?
+            .spec()
+            .names()
+            .plural();
         let scope = if json::namespace(object).is_empty() {
             skiff_api::Scope::Cluster
         } else {
@@ -234,9 +239,8 @@ impl<'a> Inputs<'a> {
     }
 
     fn index(&self, plan: &mut Plan<'_>) -> BTreeMap<Key, &'a Value> {
-        let definitions = Vec::from_iter(
-            self.objects.iter().filter(|one| one.kind() == "CustomResourceDefinition"),
-        );
+        let definitions: Vec<_> =
+            self.objects.iter().filter(|one| one.kind() == "CustomResourceDefinition").collect();
         let mut all = BTreeMap::new();
         for object in self.objects {
             match kind_of(object, &definitions).filter(|kind| rewrite::is_well_formed(*kind, object)) {
@@ -312,10 +316,10 @@ impl<'a> Inputs<'a> {
             if volume.is_some() {
                 remove(spec, "", &["volumeName"]);
             }
-            return Vec::from_iter(
-                (state == Coverage::Excluded)
-                    .then(|| "its data was excluded from the backup".into()),
-            );
+            return (state == Coverage::Excluded)
+                .then(|| "its data was excluded from the backup".into())
+                .into_iter()
+                .collect::<Vec<_>>();
         }
         spec.set_volume_name(AWAITING_DATA);
         let found = choose::source_of(self.backups, self.backup, name);

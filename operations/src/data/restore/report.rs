@@ -57,8 +57,8 @@ impl Report {
     /// What was done, in lines for people.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        let mut lines =
-            Vec::from_iter(self.images.iter().map(|one| format!("image {one} restored")));
+        let mut lines: Vec<_> =
+            self.images.iter().map(|one| format!("image {one} restored")).collect();
         for (objects, verb) in [(&self.created, "created"), (&self.replaced, "replaced")] {
             lines.extend(objects.iter().map(|object| format!("{object} {verb}")));
         }

@@ -47,9 +47,11 @@ pub(super) fn is_well_formed(kind: Kind, object: &Value) -> bool {
 
 /// The name of the backup schedule that a key refers to.
 pub(super) fn schedule_name(key: &Key) -> Option<&str> {
-    key.name
-        .strip_prefix(SCHEDULE)
-        .filter(|_| key.kind == Kind::ConfigMap && &*key.namespace == NAMESPACE)
+    if key.kind == Kind::ConfigMap && &*key.namespace == NAMESPACE {
+        key.name.strip_prefix(SCHEDULE)
+    } else {
+        None
+    }
 }
 
 pub(super) fn is_finished_job(kind: Kind, object: &Value) -> bool {
@@ -249,7 +251,7 @@ pub(super) fn completion(kind: Kind, original: &Value, uids: &BTreeMap<String, S
         original.metadata().managed_fields().iter().filter(|one| one.subresource() != "status");
     let mut patch = json!({"metadata": {"annotations": {UNFINISHED: null}}});
     for (field, list) in [
-        ("ownerReferences", Vec::from_iter(owners)),
+        ("ownerReferences", owners.into_iter().collect::<Vec<_>>()),
         ("managedFields", managers.map(|one| one.0.clone()).collect()),
     ] {
         if !list.is_empty() {

@@ -46,7 +46,7 @@ fn key(object: &Value) -> Option<Key> {
 /// Replaces a namespace's roles and bindings with those of `today`. A binding that exists only in the backup keeps the
 /// namespace's own ServiceAccounts, which the programs of that time may need.
 fn replace(objects: &mut Vec<Value>, namespace: &str, today: Vec<Value>) {
-    let current = Vec::from_iter(today.iter().filter_map(key));
+    let current: Vec<_> = today.iter().filter_map(key).collect();
     objects.retain_mut(|object| {
         let Some(key) = key(object).filter(|key| *key.namespace == *namespace) else {
             return true;
@@ -102,7 +102,7 @@ mod tests {
         };
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
             "metadata": {"namespace": namespace, "name": name}, "roleRef": {"kind": "ClusterRole", "name": "edit"},
-            "subjects": Vec::from_iter(members.iter().map(subject))})
+            "subjects": members.iter().map(subject).collect::<Vec<_>>()})
     }
 
     #[test]

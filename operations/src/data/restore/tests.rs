@@ -93,7 +93,7 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
     }
     .plan();
     assert_eq!(
-        Vec::from_iter(plan.items.iter().map(|item| &*item.key.name)),
+        plan.items.iter().map(|item| &*item.key.name).collect::<Vec<_>>(),
         ["db", "secret", "mapped", "unmapped", "quota"]
     );
     assert!(

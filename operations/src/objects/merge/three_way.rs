@@ -112,23 +112,28 @@ fn merge_list(
     versions: &Versions<'_, [Value]>,
 ) -> Fields {
     let Versions { original, modified, current } = versions;
-    let changed = modified.iter().filter_map(|item| {
-        let Some(now) = identity.find(current, item) else {
-            return Some(item.clone());
-        };
-        let none = Fields::new();
-        let before = identity.find(original, item).and_then(Value::as_object);
-        let versions = Versions {
-            original: before.unwrap_or(&none),
-            modified: item.as_object()?,
-            current: now.as_object()?,
-        };
-        let mut change = change_fields(Some(field), of, &versions);
-        let key = identity.0.filter(|_| !change.is_empty())?;
-        change.insert(key.to_owned(), item.get(key)?.clone());
-        Some(change.into())
-    });
-    let mut changed: Vec<Value> = changed.collect();
+    let mut changed: Vec<Value> = modified
+        .iter()
+        .filter_map(|item| {
+            let Some(now) = identity.find(current, item) else {
+                return Some(item.clone());
+            };
+            let none = Fields::new();
+            let before = identity.find(original, item).and_then(Value::as_object);
+            let versions = Versions {
+                original: before.unwrap_or(&none),
+                modified: item.as_object()?,
+                current: now.as_object()?,
+            };
+            let mut change = change_fields(Some(field), of, &versions);
+            let key = identity.0?;
+            if change.is_empty() {
+                return None;
+            }
+            change.insert(key.to_owned(), item.get(key)?.clone());
+            Some(change.into())
+        })
+        .collect();
     let is_gone = |item: &&Value| {
         identity.find(modified, item).is_none() && identity.find(current, item).is_some()
     };

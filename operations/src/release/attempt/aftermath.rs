@@ -82,7 +82,7 @@ impl Failure {
                 "Release {number} was taken back. The previous version keeps serving: release {to}."
             )],
             Aftermath::TakenBack { to, kept, .. } => {
-                let kept = Vec::from_iter(kept.iter().map(String::as_str)).join(", ");
+                let kept = kept.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
                 vec![
                     format!("Release {number} was taken back to release {to}, except for {kept}."),
                     format!(

@@ -104,9 +104,10 @@ impl Switch<'_> {
             };
             if self.project.route_problem(&ingress.key).await.is_some() {
                 let since = self.reports.failing_since.get_or_insert_with(Instant::now);
-                return match since.elapsed() >= ROUTE_FAILURE_MIN {
-                    true => Err(self.fail(service, Fault::RouteFailing).await),
-                    false => Ok(()),
+                return if since.elapsed() >= ROUTE_FAILURE_MIN {
+                    Err(self.fail(service, Fault::RouteFailing).await)
+                } else {
+                    Ok(())
                 };
             }
         }

@@ -12,10 +12,7 @@ fn seen(word: &str) -> Seen {
     let answer = |grade| Answer { grade, has_passed: false, message: String::new() };
     let is_ready = matches!(word, "ready" | "restarted");
     Seen {
-        state: match is_ready {
-            true => State::Done(String::new()),
-            false => State::Waiting(String::new()),
-        },
+        state: if is_ready { State::Done(String::new()) } else { State::Waiting(String::new()) },
         has_started: true,
         is_serving: is_ready,
         restarts: i64::from(word == "restarted"),
@@ -58,7 +55,7 @@ fn a_version_fails_only_if_nothing_else_explains_it() {
         judge.is_patient = true;
         let mut fault = None;
         for step in steps.split(", ") {
-            let words = Vec::from_iter(step.split(' '));
+            let words: Vec<_> = step.split(' ').collect();
             let now = Duration::from_secs(words[0].parse().unwrap());
             fault = match judge.judge(words[1], &seen(words[2]), now) {
                 Verdict::Failed(fault) => Some(fault),

@@ -109,8 +109,7 @@ fn run(number: usize, args: &[String], folder: &Path) -> Process {
 
 impl Group for Members {
     fn endpoints(&self) -> Vec<Endpoint> {
-        let members = self.members.iter();
-        members.map(|member| Endpoint::Etcd(member.address.clone())).collect()
+        self.members.iter().map(|member| Endpoint::Etcd(member.address.clone())).collect()
     }
 
     fn leader(&self) -> usize {

@@ -43,8 +43,7 @@ impl Backends {
 
     /// The backend addresses of each service.
     pub(super) fn services(&self) -> impl Iterator<Item = (&'static str, &[SocketAddr])> {
-        let all = self.services.iter();
-        all.map(|(name, servers)| (*name, servers.as_slice()))
+        self.services.iter().map(|(name, servers)| (*name, servers.as_slice()))
     }
 
     /// The address of one backend of the first service.

@@ -11,15 +11,18 @@ use super::tls::Tls;
 
 pub(super) fn start(backends: &Backends, tls: &Tls) -> Option<Proxy> {
     let address = proxy::address();
-    let routes = Vec::from_iter(backends.services().map(|(name, servers)| {
-        let upstreams = Vec::from_iter(servers.iter().map(|server| json!({"dial": server})));
-        json!({"match": [{"path": [format!("/{name}/*")]}], "handle": [{
-            "handler": "reverse_proxy",
-            "upstreams": upstreams,
-            "load_balancing": {"selection_policy": {"policy": "least_conn"}},
-            "transport": {"protocol": "http", "keep_alive": {"max_idle_conns_per_host": 256}},
-        }]})
-    }));
+    let routes: Vec<_> = backends
+        .services()
+        .map(|(name, servers)| {
+            let upstreams: Vec<_> = servers.iter().map(|server| json!({"dial": server})).collect();
+            json!({"match": [{"path": [format!("/{name}/*")]}], "handle": [{
+                "handler": "reverse_proxy",
+                "upstreams": upstreams,
+                "load_balancing": {"selection_policy": {"policy": "least_conn"}},
+                "transport": {"protocol": "http", "keep_alive": {"max_idle_conns_per_host": 256}},
+            }]})
+        })
+        .collect();
     let program = Program::start(installed("caddy/bin/caddy"), |folder| {
         let off = json!({"disable": true});
         let config = json!({

@@ -19,12 +19,14 @@ const SETTLE: Duration = Duration::from_secs(10);
 
 /// The result rows for each proxy that is installed.
 pub(super) fn rows(backends: &Backends, count: usize) -> Vec<Row> {
-    let all = PROXIES.into_iter();
-    all.flat_map(|(name, start)| {
-        let measured = (0..ROUNDS).filter_map(|_| Some(measure(&start(backends, count)?, count)));
-        result_rows(name, count, &measured.collect::<Vec<_>>())
-    })
-    .collect()
+    PROXIES
+        .into_iter()
+        .flat_map(|(name, start)| {
+            let measured =
+                (0..ROUNDS).filter_map(|_| Some(measure(&start(backends, count)?, count)));
+            result_rows(name, count, &measured.collect::<Vec<_>>())
+        })
+        .collect()
 }
 
 /// The resident memory of a fresh proxy in MB: before any connection, and with all connections idle.

@@ -31,7 +31,7 @@ fn routes(backends: &Backends, pem: &str) -> Value {
     let mut config = json!({"tls": {"certificates": [{"certFile": pem, "keyFile": pem}]}});
     for (name, servers) in backends.services() {
         let url = |server| json!({"url": format!("http://{server}")});
-        let servers = Vec::from_iter(servers.iter().map(url));
+        let servers: Vec<_> = servers.iter().map(url).collect();
         let rule = format!("PathPrefix(`/{name}/`)");
         config["http"]["routers"][name] = json!({"rule": rule, "service": name});
         config["http"]["services"][name] = json!({"loadBalancer": {"servers": servers}});

@@ -58,7 +58,7 @@ impl Contestant {
     ) -> Self {
         let first = orchestrator as usize * MACHINES_EACH;
         let numbers = first..first + MACHINES_EACH;
-        let addresses = Vec::from_iter(numbers.clone().map(|n| machines.hosts().address(n)));
+        let addresses: Vec<_> = numbers.clone().map(|n| machines.hosts().address(n)).collect();
         let contestant = Self {
             orchestrator,
             settings,

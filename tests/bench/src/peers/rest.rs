@@ -22,7 +22,7 @@ const MB_PER_MIB: f64 = 1.048_576;
 pub(super) fn samples(machines: &Machines, all: &[Contestant]) -> Vec<Sample> {
     let mut samples = measure(machines, all, "empty");
     let deploy = |one: &Contestant| one.deploy_and_settle(machines, REPLICAS_EACH * MACHINES_EACH);
-    let services = Vec::from_iter(all.iter().map(deploy));
+    let services: Vec<_> = all.iter().map(deploy).collect();
     samples.extend(measure(machines, all, &format!("{REPLICAS_EACH} replicas a machine")));
     for (contestant, census) in all.iter().zip(&services) {
         contestant.remove(machines, census);
@@ -32,7 +32,7 @@ pub(super) fn samples(machines: &Machines, all: &[Contestant]) -> Vec<Sample> {
 
 /// Each result is the mean of the leader and both followers.
 fn measure(machines: &Machines, all: &[Contestant], state: &str) -> Vec<Sample> {
-    let times = || Vec::from_iter((0..machines.count()).map(|n| machines.processor_time(n)));
+    let times = || (0..machines.count()).map(|n| machines.processor_time(n)).collect::<Vec<_>>();
     wait::pause(SETTLE);
     let before = times();
     wait::pause(IDLE);
@@ -58,8 +58,10 @@ fn measure(machines: &Machines, all: &[Contestant], state: &str) -> Vec<Sample> 
 /// The sum of a `field` over the processes whose names begin with none of `left_out`.
 fn memory_mib(machines: &Machines, number: usize, field: &str, left_out: &[&str]) -> f64 {
     let is_counted = |name: String| !left_out.iter().any(|prefix| name.starts_with(prefix));
-    let processes = machines.processes(number).into_iter();
-    let counted = processes.filter(|pid| machine::name(*pid).is_some_and(is_counted));
+    let counted = machines
+        .processes(number)
+        .into_iter()
+        .filter(|pid| machine::name(*pid).is_some_and(is_counted));
     let shares = counted.filter_map(|pid| machine::share_mb(pid, field));
     // `sum` of nothing is a negative zero, which prints with its sign.
     shares.fold(0.0, |sum, share| sum + share) / MB_PER_MIB

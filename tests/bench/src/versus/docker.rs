@@ -29,7 +29,7 @@ struct Round {
 pub(crate) fn rows() -> Vec<Row> {
     let rounds = sides::with_skiff_node(&sides::image_archive(), measure);
     let row = |name, unit, of: fn(&Round) -> f64| {
-        Row::new(name, unit, &Vec::from_iter(rounds.iter().map(of)))
+        Row::new(name, unit, &rounds.iter().map(of).collect::<Vec<_>>())
     };
     vec![
         row("1 pod ready", "s", |round| round.pod),

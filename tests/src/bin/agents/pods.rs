@@ -36,8 +36,8 @@ impl Agent {
     pub(crate) async fn run_pods(self: &Arc<Self>) {
         let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.name);
         let take = |lines: &[u8]| {
-            let all = serde_json::Deserializer::from_slice(lines).into_iter::<Pods>();
-            let all = all
+            let all = serde_json::Deserializer::from_slice(lines)
+                .into_iter::<Pods>()
                 .map(|pods| pods.expect("pods"))
                 .flat_map(|pods| pods.items.into_iter().chain([pods.object]));
             for Pod { metadata } in all.filter(|pod| !pod.metadata.uid.is_empty()) {
@@ -124,7 +124,10 @@ impl Agent {
         const USAGE: &str =
             r#"{"cpuNanocores":1000000,"cpuTotalNanos":1000000000,"memoryBytes":10000000}"#;
         let pods = self.pods.lock().expect("a lock");
-        let pods = Vec::from_iter(pods.iter().map(|uid| format!(r#""{uid}":{{"main":{USAGE}}}"#)))
+        let pods = pods
+            .iter()
+            .map(|uid| format!(r#""{uid}":{{"main":{USAGE}}}"#))
+            .collect::<Vec<_>>()
             .join(",");
         format!(r#"{{"windowMillis":15000,"node":{USAGE},"pods":{{{pods}}}}}"#)
     }

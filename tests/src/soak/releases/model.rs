@@ -259,8 +259,10 @@ impl Model {
 
     /// The entries that commands have added since the previous step.
     fn new_entries<'a>(&self, record: &'a Record) -> impl Iterator<Item = &'a Entry> {
-        let all = record.items.iter();
-        all.filter(|one| one.number > self.last_number && one.action != Action::Adopted)
+        record
+            .items
+            .iter()
+            .filter(|one| one.number > self.last_number && one.action != Action::Adopted)
     }
 
     fn has_taken_effect(&self, ending: Ending, record: &Record) -> bool {
@@ -318,7 +320,7 @@ impl Model {
     fn released_by(&self, intent: &Intent, report: &Report, record: &Record) -> Vec<Program> {
         let commands = intent.programs.iter().zip(&report.endings);
         let effective = commands.filter(|(_, ending)| self.has_taken_effect(**ending, record));
-        let mut programs = Vec::from_iter(effective.map(|(program, _)| *program));
+        let mut programs: Vec<_> = effective.map(|(program, _)| *program).collect();
         programs.sort_by_key(|program| {
             let mut entries = self.new_entries(record);
             entries.position(|one| one.source.version == Some(program.version))
@@ -413,19 +415,18 @@ impl Model {
         }
         // Only an attempt promises anything about its failure.
         if has_said(Ending::Stays) || has_said(Ending::Killed) || !step.is_attempt() {
-            let known = self.history.iter();
-            let known = known.chain(self.undo.iter().flat_map(|(history, _)| history));
-            let returns = known.filter(|_| matches!(step, Step::Undo | Step::Rollback));
-            let returns = returns.flat_map(|one| [one.web, one.worker]);
+            let known =
+                self.history.iter().chain(self.undo.iter().flat_map(|(history, _)| history));
+            let returns = known
+                .filter(|_| matches!(step, Step::Undo | Step::Rollback))
+                .flat_map(|one| [one.web, one.worker]);
             self.leftovers.extend(returns.chain(intent.programs.clone()));
         }
         if state == State::Current {
             self.leftovers.clear();
         }
-        self.standing = match self.leftovers.is_empty() {
-            true => Standing::Current,
-            false => Standing::Unfinished,
-        };
+        self.standing =
+            if self.leftovers.is_empty() { Standing::Current } else { Standing::Unfinished };
         self.undo = Some((self.history.clone(), Standing::Current));
         if step.change() == Change::Dies && self.standing == Standing::Unfinished {
             self.may_fail = true;

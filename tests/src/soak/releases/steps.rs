@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_seed_covers_the_table_in_steps_that_can_be_repeated_by_name() {
-        let turns = Vec::from_iter(random(7).take(80));
+        let turns: Vec<_> = random(7).take(80).collect();
         for (name, step) in STEPS {
             assert!(turns.iter().any(|turn| turn.step == *step), "{name}");
         }

@@ -141,8 +141,11 @@ impl Workstation {
     pub(super) fn prepare(&mut self, intent: &Intent) -> Vec<(&'static str, String)> {
         let step = intent.step;
         let is_second = matches!(step, Step::SecondCheckout | Step::OtherRepository);
-        let checkouts = [FIRST, SECOND].into_iter().skip(usize::from(is_second));
-        let checkouts = Vec::from_iter(checkouts.take(intent.programs.len().max(1)));
+        let checkouts: Vec<_> = [FIRST, SECOND]
+            .into_iter()
+            .skip(usize::from(is_second))
+            .take(intent.programs.len().max(1))
+            .collect();
         for (checkout, program) in checkouts.iter().zip(&intent.programs) {
             self.edit(checkout, step, *program);
         }
@@ -151,7 +154,7 @@ impl Workstation {
             self.shell("", clone).ok();
         }
         let line = self.line(intent);
-        Vec::from_iter(checkouts.into_iter().map(|one| (one, line.clone())))
+        checkouts.into_iter().map(|one| (one, line.clone())).collect()
     }
 
     fn line(&self, intent: &Intent) -> String {
@@ -180,10 +183,8 @@ impl Workstation {
     }
 
     fn edit(&mut self, checkout: &str, step: Step, program: Program) {
-        let origin = match step == Step::OtherRepository {
-            true => "git@example.com:team/blog.git",
-            false => ORIGIN,
-        };
+        let origin =
+            if step == Step::OtherRepository { "git@example.com:team/blog.git" } else { ORIGIN };
         let script = format!(
             "sed 's/^STORE_NAME=.*/STORE_NAME={}/' example.env >.env; git remote set-url origin {origin}",
             program.setting.0
@@ -214,8 +215,8 @@ impl Workstation {
         let start = |(checkout, line): &(&str, String)| {
             Process::start(checkout, &mut self.command(checkout, line), logs.path())
         };
-        let processes = Vec::from_iter(commands.iter().map(start));
-        let finished = Vec::from_iter(processes.into_iter().map(|one| finish(one, step)));
+        let processes: Vec<_> = commands.iter().map(start).collect();
+        let finished: Vec<_> = processes.into_iter().map(|one| finish(one, step)).collect();
         for ((_, line), (code, output)) in commands.iter().zip(&finished) {
             let entry = format!("{step}: $ {line}\n{output}exit code: {code:?}\n\n");
             self.transcript.push_str(&entry);

@@ -57,7 +57,7 @@ fn projects_mean_the_same_as_in_docker_compose() {
                     (compared + 1, services + entries(&config["services"]).count());
                 let file = cluster.file("manifests.yaml", &ours.out);
                 let checked = cluster.skiff(&format!("apply --dry-run=server -f {file}")).result();
-                let refusal = checked.err().filter(|_| !ours.out.is_empty());
+                let refusal = if ours.out.is_empty() { None } else { checked.err() };
                 differences(&config, &ours).into_iter().chain(refusal).collect()
             }
             (1.., 1) if is_invalid => Vec::new(),
@@ -125,11 +125,12 @@ fn list(items: &Value) -> impl Iterator<Item = &Value> {
 
 fn differences(config: &Value, ours: &CommandOutput) -> Vec<String> {
     let documents = serde_yaml::Deserializer::from_str(&ours.out);
-    let objects = Vec::from_iter(documents.map(|one| Value::deserialize(one).expect("YAML")));
-    let workloads =
-        objects.iter().filter(|one| one["kind"] == "Pod" || one["kind"] == "Deployment");
-    let mut workloads =
-        BTreeMap::from_iter(workloads.map(|one| (text(&one["metadata"]["name"]), one)));
+    let objects: Vec<_> = documents.map(|one| Value::deserialize(one).expect("YAML")).collect();
+    let mut workloads: BTreeMap<_, _> = objects
+        .iter()
+        .filter(|one| one["kind"] == "Pod" || one["kind"] == "Deployment")
+        .map(|one| (text(&one["metadata"]["name"]), one))
+        .collect();
     let mut found = Vec::new();
     for (name, service) in entries(&config["services"]) {
         let Some(workload) =
@@ -139,7 +140,7 @@ fn differences(config: &Value, ours: &CommandOutput) -> Vec<String> {
             continue;
         };
         let (expected, actual) = (expected(config, name, service), actual(&objects, workload));
-        for key in BTreeSet::from_iter(expected.keys().chain(actual.keys())) {
+        for key in expected.keys().chain(actual.keys()).collect::<BTreeSet<_>>() {
             let [theirs, own] =
                 [&expected, &actual].map(|facts| facts.get(key).unwrap_or(&Value::Null));
             let warned = |warning| {
@@ -233,7 +234,7 @@ fn expected(config: &Value, name: &str, service: &Value) -> Facts {
 }
 
 fn clean(path: &Path) -> String {
-    PathBuf::from_iter(path.components()).display().to_string()
+    path.components().collect::<PathBuf>().display().to_string()
 }
 
 fn expected_mounts(config: &Value, service: &Value) -> Facts {
@@ -348,8 +349,8 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
 }
 
 fn bytes(quantity: &str) -> String {
-    let mut units = [("Ki", 10), ("Mi", 20), ("Gi", 30), ("", 0)].into_iter();
-    let number = units
+    let number = [("Ki", 10), ("Mi", 20), ("Gi", 30), ("", 0)]
+        .into_iter()
         .find_map(|(unit, shift)| Some(quantity.strip_suffix(unit)?.parse::<u64>().ok()? << shift));
     number.map_or(quantity.to_owned(), |number| number.to_string())
 }
@@ -379,5 +380,5 @@ fn actual_mount(objects: &[Value], volume: &Value, mount: &Value) -> Value {
         _ => return json!({"external": true}),
     };
     let texts = entries(texts).map(|(name, content)| (name, BASE64_STANDARD.encode(text(content))));
-    json!({"copy": BTreeMap::from_iter(texts.chain(entries(encoded).map(|(name, bytes)| (name, text(bytes)))))})
+    json!({"copy": texts.chain(entries(encoded).map(|(name, bytes)| (name, text(bytes)))).collect::<BTreeMap<_, _>>()})
 }

@@ -101,7 +101,7 @@ impl Handler for Extension {
                 json!({"type": "ADDED", "object": cows.values().next()})
             }
             ("GET", [.., "cows"]) => {
-                json!({"apiVersion": "farm.test/v1", "kind": "CowList", "metadata": {}, "items": Vec::from_iter(cows.values())})
+                json!({"apiVersion": "farm.test/v1", "kind": "CowList", "metadata": {}, "items": cows.values().collect::<Vec<_>>()})
             }
             ("POST", [.., "cows"]) => {
                 cows.insert(text(&request.json()["metadata"]["name"]), request.json());

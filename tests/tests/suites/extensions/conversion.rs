@@ -169,7 +169,7 @@ fn a_list_may_need_several_calls() {
     for count in 100..205 {
         api.create(V1, &json!({"apiVersion": "farm.test/v1", "kind": "Herd", "metadata": {"name": format!("h{count}")}, "spec": {"count": count}}));
     }
-    assert_eq!(sizes(&api.get(V2)), Value::from_iter(100..205));
+    assert_eq!(sizes(&api.get(V2)), (100..205).collect::<Value>());
     let page = api.get(&format!("{V2}?limit=2"));
     assert_eq!(page["metadata"]["remainingItemCount"], 103);
     let last = api.get(&format!("{V2}?limit=2&fieldSelector=spec.size%3D204"));

@@ -80,9 +80,10 @@ fn serve(stream: TcpStream, tls: ServerConfig, handler: &dyn Handler) -> io::Res
     let (status, body) =
         handler.respond(&request, stream.conn.peer_certificates().unwrap_or_default());
     let body = format!("{body}\n");
-    let length = match request.path.contains("watch=true") {
-        true => String::new(),
-        false => format!("Content-Length: {}\r\n", body.len()),
+    let length = if request.path.contains("watch=true") {
+        String::new()
+    } else {
+        format!("Content-Length: {}\r\n", body.len())
     };
     let head = format!(
         "HTTP/1.1 {status} \r\nContent-Type: application/json\r\nConnection: close\r\nLocation: /\r\n{length}\r\n"

@@ -40,7 +40,7 @@ fn a_standby_finishes_the_job_after_the_leaders_host_loses_power() {
     power_off(&mut world, &text(lost));
 
     let cluster = &world.cluster;
-    let standbys = Vec::from_iter(managers.into_iter().filter(|pod| *pod != first));
+    let standbys: Vec<_> = managers.into_iter().filter(|pod| *pod != first).collect();
     let second = wait_for_leader(cluster, &standbys);
     let restored = wait_for_checkpoint(cluster, &second, " from Checkpoint ", saved);
     wait_for_checkpoint(cluster, &second, "Completed checkpoint ", restored + 1);
@@ -150,5 +150,5 @@ fn written_sums(shared: &Path) -> Vec<String> {
 
 fn expected_sums() -> Vec<String> {
     let sum = |digit: u64| (digit..NUMBERS).step_by(10).sum::<u64>();
-    Vec::from_iter((0..10).map(|digit| format!("{digit} {}", sum(digit))))
+    (0..10).map(|digit| format!("{digit} {}", sum(digit))).collect()
 }

@@ -14,5 +14,5 @@ fn a_go_operator_installs_its_kind_watches_and_leads() {
     let mut client = Command::new(installed("go/client"));
     client.arg("operate").env("KUBECONFIG", cluster.kubeconfig());
     let steps = run(&mut client).ok();
-    assert_working("Go: client-go of Debian sid", &Vec::from_iter(steps.lines()));
+    assert_working("Go: client-go of Debian sid", &steps.lines().collect::<Vec<_>>());
 }

@@ -83,7 +83,7 @@ fn the_kernels_wireguard_encrypts_pod_traffic() {
     assert_eq!(sizes.flatten().max(), Some(1452));
 
     // A new device gets all peers at once, which takes several netlink messages. So does reading them back.
-    let names = Vec::from_iter((1..=200).map(|number| add_peer(cluster, number)));
+    let names: Vec<_> = (1..=200).map(|number| add_peer(cluster, number)).collect();
     let ranges = "wg show all allowed-ips | grep -c '/24$'";
     sees(ranges, "201");
     sees("ip link del \"$(wg show interfaces)\"", "");

@@ -12,6 +12,6 @@ fn fabric8_applies_watches_and_connects_to_pods() {
     let cluster = Cluster::dev(1);
     cluster.docker.busybox_image(BUSYBOX);
     let rows = shell(&cluster, "spark", &line).ok();
-    let steps = Vec::from_iter(rows.lines().map(str::to_owned));
+    let steps: Vec<_> = rows.lines().map(str::to_owned).collect();
     assert_steps("Java: fabric8 of Spark 4.3", &steps);
 }

@@ -295,7 +295,11 @@ fn follow(cluster: &Cluster, question: &str, claim: &str, words: &str) {
 fn printed(cluster: &Cluster, question: &str, start: &str, words: &str) -> String {
     wait::until("a command is advised", 3 * PODS_MAX, || {
         let said = cluster.skiff(question);
-        let said = Vec::from_iter(said.out.split_whitespace().chain(said.err.split_whitespace()))
+        let said = said
+            .out
+            .split_whitespace()
+            .chain(said.err.split_whitespace())
+            .collect::<Vec<_>>()
             .join(" ");
         let mut commands = said.split('`').filter_map(|part| part.strip_prefix("skiff "));
         let command = commands.find(|command| command.starts_with(start));

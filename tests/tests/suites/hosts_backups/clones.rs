@@ -104,9 +104,9 @@ mod full {
                 cluster,
                 "get deploy,sts,cronjob,pod,svc,ingress,netpol,cm,secret,pvc -n shop",
             );
-            Vec::from_iter(
-                items(&all).map(|one| json!([one["metadata"]["uid"], one["spec"], one["data"]])),
-            )
+            items(&all)
+                .map(|one| json!([one["metadata"]["uid"], one["spec"], one["data"]]))
+                .collect::<Vec<_>>()
         };
         let before = objects();
 

@@ -49,12 +49,14 @@ fn status(process: Pid, name: &str) -> Option<u64> {
 }
 
 fn worker_of(server: Pid) -> Option<Pid> {
-    let all = fs::read_dir("/proc").expect("list processes").flatten();
-    all.filter(|entry| {
-        fs::read(entry.path().join("comm")).is_ok_and(|name| name == b"skiff-backup\n")
-    })
-    .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
-    .find(|worker| status(*worker, "PPid:") == server.as_raw_pid().try_into().ok())
+    fs::read_dir("/proc")
+        .expect("list processes")
+        .flatten()
+        .filter(|entry| {
+            fs::read(entry.path().join("comm")).is_ok_and(|name| name == b"skiff-backup\n")
+        })
+        .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+        .find(|worker| status(*worker, "PPid:") == server.as_raw_pid().try_into().ok())
 }
 
 /// Cuts the first request for each pack. The volume's packs are refused while the flag is set, and are counted.
@@ -161,7 +163,7 @@ mod full {
             (Fault::None, None)
         });
         apply(cluster, "kube-system", &bucket::secret(&proxy.endpoint, minio.keys())).ok();
-        let files = Vec::from_iter((0..10).map(|number| dir.join(number.to_string())));
+        let files: Vec<_> = (0..10).map(|number| dir.join(number.to_string())).collect();
         write_random(&files[0], pages * PAGE);
         let (tenth, small) = measure(cluster, &uploaded, processes);
         files[1..].iter().for_each(|file| write_random(file, pages * PAGE));

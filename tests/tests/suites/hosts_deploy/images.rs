@@ -13,7 +13,7 @@ fn blobs(developer: &Developer, node: usize) -> Vec<PathBuf> {
     let mut find = Command::new("find");
     find.arg(developer.world.cluster.temp_dir())
         .args(["-path", &format!("*/n{node}/loaded-images/blobs/*")]);
-    Vec::from_iter(run(&mut find).out.lines().map(PathBuf::from))
+    run(&mut find).out.lines().map(PathBuf::from).collect()
 }
 
 /// Starts with `n0` and `n1`, and the second version of `app` in the namespace `shop`.

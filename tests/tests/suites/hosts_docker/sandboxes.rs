@@ -74,8 +74,7 @@ fn a_pod_whose_address_is_taken_gets_another(world: &World) {
     world.create_pod("default", 0, pod);
     let address = wait::until("the waiting pod has an address", PODS_MAX, || {
         let status = api.get(&format!("{PODS}/moved"))["status"].take();
-        let address = status.get("podIP").map(text);
-        address.ok_or(status.to_string())
+        status.get("podIP").map(text).ok_or(status.to_string())
     });
     let network = docker.invoke(&["network", "ls", "--quiet", "--filter=label=io.skiff.node"]).ok();
     let run = ["run", "-d", "--network", network.trim(), "--ip", &address];

@@ -83,16 +83,16 @@ mod full {
         apply(&site, &deployment);
         let gateway = site.machines.hosts().address(0);
         super::super::gets(&site, &format!("-I {gateway}/big"), "200");
-        let downloads = Vec::from_iter((0..10).map(|_| {
+        let downloads: Vec<_> = (0..10).map(|_| {
             let mut stream = TcpStream::connect((&*gateway, 80)).unwrap();
             stream.set_read_timeout(Some(SOON)).unwrap();
             stream.write_all(b"GET /big HTTP/1.1\r\nHost: web.example\r\nConnection: close\r\n\r\n").unwrap();
             let download = std::thread::spawn(move || read_slowly(stream));
             site.shell(0, "skiff rollout restart deployment/web; skiff rollout status deployment/web; sleep 1");
             download
-        }));
-        let sizes =
-            Vec::from_iter(downloads.into_iter().map(|one| one.join().unwrap().unwrap_or(0)));
+        }).collect();
+        let sizes: Vec<_> =
+            downloads.into_iter().map(|one| one.join().unwrap().unwrap_or(0)).collect();
         assert!(sizes.iter().all(|size| *size > 20_000_000), "{sizes:?}");
     }
 }

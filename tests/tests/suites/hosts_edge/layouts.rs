@@ -119,7 +119,7 @@ fn publish(site: &Site) {
         &json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "web"},
         "spec": {"defaultBackend": {"service": {"name": "web", "port": {"number": 81}}}}}),
     );
-    let all = Vec::from_iter((0..site.machines.count()).map(public));
+    let all: Vec<_> = (0..site.machines.count()).map(public).collect();
     for (kind, port) in [("service", 81), ("ingress", 80)] {
         eventually(site, &format!("skiff get {kind} web | grep {}", all.join(",")));
         let capture = Capture::of_link(site.machines.hosts(), "port1");

@@ -140,7 +140,7 @@ mod full {
         site.refuses(&format!("volume backup data --to node/n{spare}"), "Input/output error");
         site.shows("why statefulset/db", "skiff volume restore");
         let advice = site.0.world.cluster.skiff("why pvc/data").out;
-        let advice = Vec::from_iter(advice.split_whitespace()).join(" ");
+        let advice = advice.split_whitespace().collect::<Vec<_>>().join(" ");
         let command = advice.split('`').find(|one| one.starts_with("skiff volume restore"));
         site.apply("64Mi", 0);
         site.skiff(&command.expect(&advice)["skiff ".len()..]);

@@ -51,7 +51,7 @@ fn a_read_only_volume_fails_over_and_an_idle_copy_on_a_dead_disk_is_rebuilt() {
 fn a_full_volume_is_reported_and_fits_into_its_restore() {
     let site = start(None);
     for batch in 0..4 {
-        let names = Vec::from_iter((0..1000).map(|n| format!("/data/{batch}-{n}"))).join(" ");
+        let names = (0..1000).map(|n| format!("/data/{batch}-{n}")).collect::<Vec<_>>().join(" ");
         site.skiff(&format!("exec db-0 -- busybox touch {names}"));
     }
     site.shows("status", "% of its inodes");

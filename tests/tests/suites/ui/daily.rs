@@ -337,7 +337,9 @@ impl Scene {
                 "{page}"
             );
             for link in browser.evaluate(links).as_array().into_iter().flatten() {
-                pending.extend(seen.insert(text(&link[1])).then(|| text(&link[0])));
+                if seen.insert(text(&link[1])) {
+                    pending.push(text(&link[0]));
+                }
             }
         }
         assert!(

@@ -108,7 +108,7 @@ impl Answer {
 
     pub(super) fn check_agreement(&self, case: &Case, status: &CommandOutput) -> Checked {
         let report = document(status)?;
-        let causes = Vec::from_iter(list(&report["findings"]).map(|one| text(&one["rootCause"])));
+        let causes: Vec<_> = list(&report["findings"]).map(|one| text(&one["rootCause"])).collect();
         let agrees = match self.alarm() {
             Some(cause) => status.code == 2 && causes.iter().any(|one| one == cause),
             None => !case.healthy || status.code == 0,

@@ -19,7 +19,7 @@ pub(super) fn manifests(namespace: &str, setup: &Value) -> Vec<Value> {
         let is_known = FIELDS.split(' ').any(|known| known == field);
         assert!(is_known, "case {namespace}: unknown field {field}");
     }
-    let mut all = Vec::from_iter(list(&setup["objects"]).cloned());
+    let mut all: Vec<_> = list(&setup["objects"]).cloned().collect();
     for (field, version, kind, content) in [
         ("configMaps", "v1", "ConfigMap", "data"),
         ("secrets", "v1", "Secret", "stringData"),
@@ -73,7 +73,8 @@ fn extend(target: &mut Value, more: &Value) {
 
 /// A workload with its Service and Ingress.
 fn application(namespace: &str, name: &str, fields: &Value) -> Vec<Value> {
-    let mut all = Vec::from_iter((fields["replicas"] != -1).then(|| workload(name, fields)));
+    let mut all: Vec<_> =
+        (fields["replicas"] != -1).then(|| workload(name, fields)).into_iter().collect();
     if let Some(more) = fields.get("service") {
         let mut spec =
             json!({"selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8080}]});
@@ -138,7 +139,7 @@ fn certificate(name: &str, wanted: &Value) -> Value {
     let now = SystemTime::UNIX_EPOCH.elapsed().expect("the time");
     let days = wanted["days"].as_i64().unwrap_or(3650);
     let end = now.as_secs().saturating_add_signed(days * 86_400);
-    let hosts = Vec::from_iter(list(&wanted["hosts"]).map(text));
+    let hosts: Vec<_> = list(&wanted["hosts"]).map(text).collect();
     let mut params = rcgen::CertificateParams::new(hosts).expect("host names");
     params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
     let mut key = rcgen::KeyPair::generate().expect("a key");

@@ -105,7 +105,10 @@ fn fetch(api: &Api, resource: &Resource, applied: &[Value]) -> Vec<Value> {
     let Resource { root, plural, kind, .. } = resource;
     let namespaces = namespaces(applied);
     let paths = if resource.is_namespaced {
-        Vec::from_iter(namespaces.iter().map(|name| format!("{root}/namespaces/{name}/{plural}")))
+        namespaces
+            .iter()
+            .map(|name| format!("{root}/namespaces/{name}/{plural}"))
+            .collect::<Vec<_>>()
     } else {
         vec![format!("{root}/{plural}")]
     };

@@ -45,7 +45,7 @@ pub(super) fn run(site: &Site, case: &Case) -> Vec<Mismatch> {
     }
     let mut report = trial.describe(&answer, &judged);
     trial.save(REPORT, "txt", &report);
-    let mut mismatches = Vec::from_iter(judged.err());
+    let mut mismatches: Vec<_> = judged.err().into_iter().collect();
     if let Some(viewer) = &case.viewer {
         mismatches.extend(trial.ask_as_viewer(viewer).err());
     }

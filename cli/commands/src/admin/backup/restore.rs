@@ -121,8 +121,7 @@ pub(crate) async fn clone(connection: &Connection, args: &CloneArgs) -> Result<(
 }
 
 fn parse_at(text: Option<&str>) -> Result<Option<Millis>, CliError> {
-    let parsed = text.map(|text| time(text, age::now()));
-    parsed.transpose().map_err(CliError::Usage)
+    text.map(|text| time(text, age::now())).transpose().map_err(CliError::Usage)
 }
 
 /// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.

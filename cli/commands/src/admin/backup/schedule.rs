@@ -150,10 +150,9 @@ fn table(views: &[ScheduleView]) -> Table {
     for view in views {
         let setting = |key: &str| view.settings.get(key).map_or("", |text| text.trim());
         let rules = view.settings.iter().filter(|(_, count)| *count != "0");
-        let keep =
-            Vec::from_iter(rules.filter_map(|(key, count)| {
-                Some(format!("{}={count}", key.strip_prefix("keep-")?))
-            }));
+        let keep: Vec<_> = rules
+            .filter_map(|(key, count)| Some(format!("{}={count}", key.strip_prefix("keep-")?)))
+            .collect();
         let error = view.status.last_run.as_ref().and_then(|run| run.errors.first());
         table.row(vec![
             view.name.clone(),

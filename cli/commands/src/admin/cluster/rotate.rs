@@ -74,13 +74,13 @@ fn format_status(view: &Value) -> String {
 /// Formats how many of the servers or nodes at the JSON pointer `list` are ready, as in `2 of 3; waiting for b`.
 fn format_progress(view: &Value, list: &str) -> String {
     let all = json::items(view, list);
-    let late = all.iter().filter(|one| !json::flag(one, "/ready"));
-    let late: Vec<&str> = late.map(|one| json::text(one, "/name")).collect();
+    let late: Vec<&str> = all
+        .iter()
+        .filter(|one| !json::flag(one, "/ready"))
+        .map(|one| json::text(one, "/name"))
+        .collect();
     let count = format!("{} of {}", all.len() - late.len(), all.len());
-    match late.is_empty() {
-        true => count,
-        false => format!("{count}; waiting for {}", late.join(", ")),
-    }
+    if late.is_empty() { count } else { format!("{count}; waiting for {}", late.join(", ")) }
 }
 
 #[cfg(test)]

@@ -30,8 +30,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(
                 unconfirmed_upgrade(&status),
                 ca_expiry_warning(&status, age::now()),
             ];
-            let mut more = more.into_iter().flatten();
-            more.try_for_each(|words| print::line(&words))
+            more.into_iter().flatten().try_for_each(|words| print::line(&words))
         }
     }
 }
@@ -109,8 +108,8 @@ fn health(member: &Value) -> &'static str {
 
 /// A warning that names the servers with a full disk, if there are any.
 fn full_disks(status: &Value) -> Option<String> {
-    let members = json::items(status, "/members").iter();
-    let full = members.filter(|member| json::flag(member, "/diskFull"));
+    let full =
+        json::items(status, "/members").iter().filter(|member| json::flag(member, "/diskFull"));
     let names: Vec<&str> = full.map(|member| json::text(member, "/name")).collect();
     (!names.is_empty()).then(|| {
         format!(

@@ -38,7 +38,7 @@ pub(super) async fn list(cluster: &Cluster, args: &GatewayShowArgs) -> Result<()
     }
     let mut table = Table::new(&["HOST", "OWNER", "SHARED WITH"]);
     for (host, Ownership { owner, guests, .. }) in owners.all() {
-        let guests = Vec::from_iter(guests.iter().map(String::as_str)).join(",");
+        let guests = guests.iter().map(String::as_str).collect::<Vec<_>>().join(",");
         let guests = non_empty_or(&guests, "<none>").to_owned();
         table.row(vec![host.clone(), owner.clone(), guests]);
     }
@@ -82,9 +82,10 @@ pub(super) async fn share(cluster: &Cluster, args: &ShareArgs) -> Result<(), Cli
                 "{to} owns {host}; `skiff gateway transfer` changes that"
             )));
         }
-        match args.remove {
-            true => after.guests.remove(to),
-            false => after.guests.insert(to.clone()),
+        if args.remove {
+            after.guests.remove(to)
+        } else {
+            after.guests.insert(to.clone())
         };
         Ok(after)
     };

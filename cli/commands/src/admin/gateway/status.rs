@@ -68,11 +68,9 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
         let annotations = node.pointer("/metadata/annotations");
         annotations.is_some_and(|all| all.get(GATEWAY).is_some_and(Value::is_string))
     };
-    let names = nodes.iter().filter(has_gateway);
-    let names = names.map(|node| node.metadata().name().to_owned());
+    let names = nodes.iter().filter(has_gateway).map(|node| node.metadata().name().to_owned());
     let has_reported = |name: &str| {
-        let mut all = reported.iter().filter(|one| one.host == Host::Node);
-        all.any(|one| one.gateway.name == name)
+        reported.iter().filter(|one| one.host == Host::Node).any(|one| one.gateway.name == name)
     };
     names.filter(|name| !has_reported(name)).collect()
 }
@@ -80,7 +78,7 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
 fn not_approved(nodes: &[Value]) -> Vec<String> {
     let lacks_label =
         |node: &&Value| node.metadata().labels().get(APPROVED).is_none_or(|value| value != "true");
-    silent(&Vec::from_iter(nodes.iter().filter(lacks_label).cloned()), &[])
+    silent(&nodes.iter().filter(lacks_label).cloned().collect::<Vec<_>>(), &[])
 }
 
 fn text(shown: &StatusOutput) -> String {

@@ -30,7 +30,9 @@ pub(super) async fn run(cluster: &Cluster, args: &RebootArgs) -> Result<(), CliE
     let own_boot_id = skiff_upgrade::reboot::boot_id().ok();
     let is_local = |node: &&str| own_boot_id.as_deref() == Some(first.boot_id(node));
     let local = left.iter().copied().find(is_local);
-    if let Some(node) = local.filter(|_| left.len() > 1) {
+    if let Some(node) = local
+        && left.len() > 1
+    {
         print::note(&format!("node/{node} is this machine, so it goes last"));
     }
     let outcome = Box::pin(reboot_each(cluster, &mut left, local, args.timeout)).await;
@@ -81,9 +83,8 @@ async fn request(wait: &mut Wait<'_>, node: &str, boot_id: &str) -> Result<(), C
             return Ok(());
         };
         wait.retry(error).await?;
-        let may_repeat = |now: &Snapshot| match now.boot_id(node) == boot_id {
-            true => now.next(&[node], None).map(drop),
-            false => Ok(()),
+        let may_repeat = |now: &Snapshot| {
+            if now.boot_id(node) == boot_id { now.next(&[node], None).map(drop) } else { Ok(()) }
         };
         wait.until(may_repeat).await?;
     }
@@ -113,7 +114,7 @@ struct Wait<'a> {
 impl<'a> Wait<'a> {
     fn new(cluster: &'a Cluster, timeout: Duration) -> Self {
         let deadline = Instant::now().checked_add(timeout);
-        Self { cluster, deadline: deadline.filter(|_| !timeout.is_zero()), shown: None }
+        Self { cluster, deadline: if timeout.is_zero() { None } else { deadline }, shown: None }
     }
 
     /// The first snapshot in which `decide` finds no obstacle, and its decision.

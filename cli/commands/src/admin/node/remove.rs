@@ -67,7 +67,9 @@ async fn remove_host(cluster: &Cluster, name: &str, args: &RemoveNodeArgs) -> Re
             "there is no node and no server named {name:?}; see `skiff get nodes` and `skiff cluster status`"
         )));
     }
-    if let Some(sign) = remove_server::sign_of_life(server, node.as_ref()).filter(|_| !args.force) {
+    if let Some(sign) = remove_server::sign_of_life(server, node.as_ref())
+        && !args.force
+    {
         return Err(CliError::Failed(format!(
             "{name} was not removed, because {sign}; move its pods with `skiff drain {name}` and power it off, or \
              use --force"

@@ -26,13 +26,15 @@ fn screen(risks: &Risks) -> String {
     for loss in &risks.losses {
         table.row(loss.cells().into());
     }
-    let mut text = match risks.losses.is_empty() {
-        true => "No application runs yet.\n".to_owned(),
-        false => table.text(true),
+    let mut text = if risks.losses.is_empty() {
+        "No application runs yet.\n".to_owned()
+    } else {
+        table.text(true)
     };
-    text += match risks.precautions.is_empty() {
-        true => "\nNo precaution is missing.\n",
-        false => "\nMissing precautions:\n",
+    text += if risks.precautions.is_empty() {
+        "\nNo precaution is missing.\n"
+    } else {
+        "\nMissing precautions:\n"
     };
     for one in &risks.precautions {
         text += &format!("  {}\n    {}\n", one.summary, one.remedy);

@@ -60,7 +60,7 @@ fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> CliEr
     CliError::Usage(format!(
         "nothing was upgraded: {} needs {architecture}, but {}; add {}, or --skip {}",
         process.id,
-        Vec::from_iter(given).join(" and "),
+        given.into_iter().collect::<Vec<_>>().join(" and "),
         package_names("VERSION", architecture),
         name(process)
     ))
@@ -121,16 +121,19 @@ mod tests {
             ("an unreachable agent", "server/a=amd64 agent/arm", "amd64", "", "agent/arm needs arm64"),
         ];
         for (name, processes, files, skip, expected) in cases {
-            let offers = Vec::from_iter(files.split(' ').map(|architecture| Offer {
-                file: "file".to_owned(),
-                architecture,
-                build: architecture,
-            }));
-            let skip = Vec::from_iter(skip.split_whitespace().map(str::to_owned));
+            let offers: Vec<_> = files
+                .split(' ')
+                .map(|architecture| Offer {
+                    file: "file".to_owned(),
+                    architecture,
+                    build: architecture,
+                })
+                .collect();
+            let skip: Vec<_> = skip.split_whitespace().map(str::to_owned).collect();
             let outcome = match builds(&view(processes), &nodes, &offers, &skip) {
                 Ok(builds) => {
                     let pairs = builds.iter().map(|(id, build)| format!("{id}:{build}"));
-                    format!("Ok({})", Vec::from_iter(pairs).join(" "))
+                    format!("Ok({})", pairs.into_iter().collect::<Vec<_>>().join(" "))
                 }
                 Err(why) => why.to_string(),
             };

@@ -42,15 +42,15 @@ impl Binary {
         let read = File::open(given).and_then(|file| file.take(8).read_to_end(&mut start));
         read.map_err(CliError::file("read", given))?;
         let package = PACKAGES.iter().find(|(magic, _)| start.starts_with(magic));
-        let extracted = package.map(|(_, command)| extract(*command, given));
-        let extracted = extracted.transpose();
+        let extracted = package.map(|(_, command)| extract(*command, given)).transpose();
         let extracted = extracted.map_err(CliError::file("extract bin/skiff from", given))?;
         let path = extracted.as_ref().map_or(given, NamedTempFile::path).to_owned();
         let architecture = elf::architecture(&path).map_err(|source| {
             let doing = format!("cannot install {}", given.display());
-            match matches!(source, elf::ElfError::NotExecutable) {
-                true => CliError::process(doing, format!("{source}; {ACCEPTED}")),
-                false => CliError::process(doing, source),
+            if matches!(source, elf::ElfError::NotExecutable) {
+                CliError::process(doing, format!("{source}; {ACCEPTED}"))
+            } else {
+                CliError::process(doing, source)
             }
         })?;
         let sha256 = build::sha256(&path).map_err(CliError::file("read", given))?;

@@ -129,8 +129,8 @@ fn check_refusal(process: &Process) -> Result<(), Obstacle> {
 }
 
 fn check_quorum(restarted: &Process, voters: &[&Process]) -> Result<(), Obstacle> {
-    let down = voters.iter().filter(|one| !one.ready);
-    let down: Vec<&str> = down.map(|one| one.id.as_str()).collect();
+    let down: Vec<&str> =
+        voters.iter().filter(|one| !one.ready).map(|one| one.id.as_str()).collect();
     let left = voters.len().saturating_sub(down.len() + 1);
     if left > voters.len() / 2 || (voters.len() < VOTERS_FOR_QUORUM && down.is_empty()) {
         return Ok(());

@@ -91,8 +91,7 @@ pub(super) fn save(
 /// The user and group that ran `sudo`. They get the file, because they will run curl without it.
 fn sudo_user() -> Option<(u32, u32)> {
     let id = |name| std::env::var(name).ok()?.parse().ok();
-    let ids = id("SUDO_UID").zip(id("SUDO_GID"));
-    ids.filter(|_| rustix::process::geteuid().is_root())
+    id("SUDO_UID").zip(id("SUDO_GID")).filter(|_| rustix::process::geteuid().is_root())
 }
 
 fn command(file: &str, server: &Server) -> String {

@@ -100,7 +100,7 @@ fn used(volume: &Value) -> String {
 fn row(claim: &PersistentVolumeClaim, bound: &PersistentVolume, points: &[Point]) -> Vec<String> {
     let name = format!("{}/{}", json::namespace(claim), json::name(claim));
     let is_backup = |point: &&Point| point.claim == name && point.role == Role::Backup;
-    let backups = Vec::from_iter(points.iter().filter(is_backup));
+    let backups: Vec<_> = points.iter().filter(is_backup).collect();
     let newest = backups.iter().find(|point| point.standing != Standing::OnRequest);
     let phase = claim.status().phase();
     vec![
@@ -117,7 +117,7 @@ fn row(claim: &PersistentVolumeClaim, bound: &PersistentVolume, points: &[Point]
 
 /// A volume's own schedule, and those that have saved its claim.
 fn schedules(bound: &Value, backups: &[&Point]) -> Vec<String> {
-    let mut all = Vec::from_iter(backups.iter().map(|point| point.location.clone()));
+    let mut all: Vec<_> = backups.iter().map(|point| point.location.clone()).collect();
     all.retain(|location| location.starts_with(SCHEDULE));
     let to = annotation(bound, BACKUP_TO);
     let is_own_node = volume::node(bound).is_some_and(|own| to == format!("node/{own}"));

@@ -50,9 +50,10 @@ impl Claim {
         let to = node.clone();
         self.operate(Operation::Move { to, from }).await?;
         let record = self.wait(|record| record.moving_to.as_ref() != Some(&node)).await?;
-        match record.state(&node) == CopyState::InSync {
-            true => self.print_copies(&record),
-            false => Err(self.failure(&format!("no copy was moved to {node}"))),
+        if record.state(&node) == CopyState::InSync {
+            self.print_copies(&record)
+        } else {
+            Err(self.failure(&format!("no copy was moved to {node}")))
         }
     }
 
@@ -100,7 +101,7 @@ impl Claim {
                 self.key.namespace
             )));
         }
-        let nodes = Vec::from_iter(record.healthy()).join(" and ");
+        let nodes = record.healthy().collect::<Vec<_>>().join(" and ");
         print::line(&match keep {
             Some(node) => format!(
                 "{name} now has the data of {node}, which no checksum has confirmed; have the application check it"

@@ -96,13 +96,15 @@ fn hidden(spelling: &'static str) -> Arg {
 pub(in crate::args) fn add_flags(command: Command) -> Command {
     let name = command.get_name().to_owned();
     let applies = |names: &str| names == "*" || names.split(' ').any(|listed| listed == name);
-    let ignored = IGNORED.iter().filter(|(names, _)| applies(names));
-    let ignored = ignored.flat_map(|(_, flags)| flags.split(' ').map(hidden));
-    let refused = REFUSED.iter().filter(|(names, ..)| applies(names));
-    let refused = refused.flat_map(|&(_, flags, why)| {
-        let refuse = move |_: &str| Err::<String, _>(Refusal(why));
-        flags.split(' ').map(move |flag| hidden(flag).value_parser(refuse))
-    });
+    let ignored = IGNORED
+        .iter()
+        .filter(|(names, _)| applies(names))
+        .flat_map(|(_, flags)| flags.split(' ').map(hidden));
+    let refused =
+        REFUSED.iter().filter(|(names, ..)| applies(names)).flat_map(|&(_, flags, why)| {
+            let refuse = move |_: &str| Err::<String, _>(Refusal(why));
+            flags.split(' ').map(move |flag| hidden(flag).value_parser(refuse))
+        });
     command.args(ignored.chain(refused))
 }
 
@@ -181,8 +183,7 @@ pub(super) fn state(text: &str) -> Result<String, Refusal> {
 }
 
 pub(super) fn name_filter(text: &str) -> Result<String, Refusal> {
-    let name = text.strip_prefix("name=").map(str::to_owned);
-    name.ok_or(Refusal("write name=TEXT"))
+    text.strip_prefix("name=").map(str::to_owned).ok_or(Refusal("write name=TEXT"))
 }
 
 #[cfg(test)]

@@ -33,9 +33,10 @@ pub(crate) fn pod_name(path: &str) -> String {
 
 /// The name of a named volume in its pod, which must not look like that of an anonymous one.
 pub(super) fn named(key: &str, life: Life) -> String {
-    match life != Life::Unmanaged && text::name(key).starts_with(PREFIX) {
-        true => format!("named-{key}"),
-        false => key.to_owned(),
+    if life != Life::Unmanaged && text::name(key).starts_with(PREFIX) {
+        format!("named-{key}")
+    } else {
+        key.to_owned()
     }
 }
 

@@ -86,10 +86,11 @@ pub(super) fn security(service: &mut Fields<'_>, options: &mut Options) -> Objec
     }
     let mut capabilities = ObjectBuilder::default();
     for (field, name) in [("cap_add", "add"), ("cap_drop", "drop")] {
-        let names = service.take_texts(field).into_iter();
-        let names =
-            names.map(|name| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned());
-        let mut names = Vec::from_iter(names);
+        let mut names: Vec<_> = service
+            .take_texts(field)
+            .into_iter()
+            .map(|name| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned())
+            .collect();
         if field == "cap_add" {
             names.extend(ulimits::implied_capability(options, &names));
         }

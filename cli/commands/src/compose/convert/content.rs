@@ -102,9 +102,10 @@ impl<'r> Contents<'r> {
         take_permissions(used, &mut file);
         let files = Files::from([(key.clone(), file)]);
         mount.sub_path = Some(key);
-        let object = match is_external {
-            true => refer(kind, name, &files, &mut mount),
-            false => self.copy(kind, &name, &files, &mut mount),
+        let object = if is_external {
+            refer(kind, name, &files, &mut mount)
+        } else {
+            self.copy(kind, &name, &files, &mut mount)
         };
         Some((mount, Some(object)))
     }
@@ -150,7 +151,7 @@ fn refer(kind: Kind, name: String, files: &Files, mount: &mut Mount<'_>) -> Obje
     if files.values().any(|file| Some(file.mode) != mode) {
         let items =
             files.iter().map(|(key, file)| json!({"key": key, "path": key, "mode": file.mode}));
-        volume.set("items", Vec::from_iter(items));
+        volume.set("items", items.into_iter().collect::<Vec<_>>());
     }
     mount.options.owner = first.map(|file| file.owner).filter(|owner| *owner != (0, 0));
     mount.propagation = None;

@@ -159,7 +159,9 @@ impl Build {
             fields.take_texts(field).iter().for_each(|value| build.flag(flag, value));
         }
         for (field, flag) in SWITCHES {
-            build.flags.extend(fields.take_switch(field).then(|| flag.to_owned()));
+            if fields.take_switch(field) {
+                build.flags.push(flag.to_owned());
+            }
         }
         build.take_mappings(&mut fields, context);
         build.take_access(&mut fields);
@@ -167,9 +169,13 @@ impl Build {
             build.add_secret(&item, secrets, context);
         }
         if !context.target.is_up {
-            let words =
-                Vec::from_iter(build.flags.iter().chain([&build.context]).map(|word| shown(word)))
-                    .join(" ");
+            let words = build
+                .flags
+                .iter()
+                .chain([&build.context])
+                .map(|word| shown(word))
+                .collect::<Vec<_>>()
+                .join(" ");
             let tag = quote(tag);
             fields.warn(format!("only `up` builds images: run `docker build -t {tag} {words}`, then `skiff image load {tag}`"));
         }

@@ -117,7 +117,7 @@ pub(super) fn take<'r>(service: &mut Fields<'r>) -> Vec<Mount<'r>> {
     let read = |item: Item<'r>| {
         if item.value.is_object() { read_long(item) } else { read_short(item) }
     };
-    let mut mounts = Vec::from_iter(service.take_items("volumes").into_iter().filter_map(read));
+    let mut mounts: Vec<_> = service.take_items("volumes").into_iter().filter_map(read).collect();
     for item in service.take_items("tmpfs") {
         let text = item.text().unwrap_or_default();
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));

@@ -52,8 +52,12 @@ impl Names {
             return;
         }
         self.services.insert(name.clone(), own_name.clone());
-        let mut all =
-            Vec::from_iter(fields.peek("hostname").and_then(Value::as_str).map(str::to_owned));
+        let mut all: Vec<_> = fields
+            .peek("hostname")
+            .and_then(Value::as_str)
+            .map(str::to_owned)
+            .into_iter()
+            .collect();
         let count = replica_count(fields);
         if count <= 1 {
             all.extend(default_hostname.map(|hostname| hostname.name));
@@ -158,18 +162,20 @@ impl Names {
         let aliases = self
             .of(service)
             .map(|(name, _)| name.as_str())
-            .filter(|name| is_alias(name) && *name != own);
-        let aliases = aliases.collect::<Vec<_>>().join(",");
+            .filter(|name| is_alias(name) && *name != own)
+            .collect::<Vec<_>>()
+            .join(",");
         let count = replicas.unwrap_or(1).max(1).to_string();
         let first = json!({"name": own, "annotations": {ALIASES: aliases, replicas::COUNT: count}});
-        let others = self.objects.iter().filter(|(name, owners)| {
-            let mut owners = owners.iter().chain(self.owners.get(*name).into_iter().flatten());
-            **name != own && owners.all(|owner| owner == service)
-        });
-        let others =
-            others.map(|(name, _)| json!({"name": name, "annotations": {replicas::COUNT: count}}));
-        let all = std::iter::once(first).chain(others);
-        all.map(
+        let others = self
+            .objects
+            .iter()
+            .filter(|(name, owners)| {
+                let mut owners = owners.iter().chain(self.owners.get(*name).into_iter().flatten());
+                **name != own && owners.all(|owner| owner == service)
+            })
+            .map(|(name, _)| json!({"name": name, "annotations": {replicas::COUNT: count}}));
+        std::iter::once(first).chain(others).map(
             |meta| json!({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec}),
         )
         .collect()

@@ -44,7 +44,9 @@ pub(super) fn take(
         let mut pod = pod(item.fields(), meta, spec.clone(), &mut draft.secrecy, context);
         add_variables(&mut pod, draft.secrecy.store(&name, secrets));
         let mut objects = vec![pod];
-        objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(&name)));
+        if mode == NetworkMode::None {
+            objects.push(networks::disconnect(&name));
+        }
         steps.push(ConvertedService {
             name,
             objects,
@@ -166,10 +168,12 @@ fn variables(inherited: Option<Value>, step: &mut Fields<'_>, secrecy: &mut Secr
             };
             list.texts().into_iter().filter_map(pair).collect()
         }
-        Some(map) => {
-            let items = map.fields().into_items().into_iter();
-            items.filter_map(|(name, item)| Some((name, item.text()?))).collect()
-        }
+        Some(map) => map
+            .fields()
+            .into_items()
+            .into_iter()
+            .filter_map(|(name, item)| Some((name, item.text()?)))
+            .collect(),
         None => Vec::new(),
     };
     for (name, value) in pairs {

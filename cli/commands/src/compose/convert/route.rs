@@ -76,9 +76,10 @@ impl Site {
     }
 
     pub(crate) fn url(&self, host: &str) -> String {
-        match self.certified.iter().any(|one| one == host) {
-            true => format!("https://{host}"),
-            false => format!("http://{host}"),
+        if self.certified.iter().any(|one| one == host) {
+            format!("https://{host}")
+        } else {
+            format!("http://{host}")
         }
     }
 
@@ -87,7 +88,7 @@ impl Site {
         let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
         let rule = |host: &String| json!({"host": host, "http": {"paths": paths}});
         let mut spec = ObjectBuilder::default();
-        spec.set("rules", Vec::from_iter(self.hosts.iter().map(rule)));
+        spec.set("rules", self.hosts.iter().map(rule).collect::<Vec<_>>());
         if !self.certified.is_empty() {
             annotations.set(ACME, "true");
             spec.set("tls", json!([{"hosts": self.certified, "secretName": self.secret()}]));
@@ -157,13 +158,12 @@ impl Route {
 
     /// Its Ingresses.
     pub(crate) fn sites(&self) -> impl Iterator<Item = &Site> {
-        let both = [&self.served, &self.redirected].into_iter();
-        both.filter(|site| !site.hosts.is_empty())
+        [&self.served, &self.redirected].into_iter().filter(|site| !site.hosts.is_empty())
     }
 
     /// The port that the gateways connect to.
     pub(super) fn published(&self) -> Option<u16> {
-        self.port.filter(|_| !self.served.hosts.is_empty())
+        if self.served.hosts.is_empty() { None } else { self.port }
     }
 
     /// Names the port among those of a container.
@@ -227,12 +227,13 @@ impl Route {
         let may_share = has_host && (asked == Some(true) || sharing.is_replicated);
         let volume = (sharing.writes_data && !may_share).then_some("a writable volume");
         let obstacle = sharing.obstacle.or(volume);
-        if let Some(what) = obstacle.filter(|_| is_wanted) {
-            let hint = match sharing.obstacle.is_none() && has_host {
-                true => {
-                    ", and `order: start-first` lets two versions share the volume. Without that, a failed version stays down until you roll back"
-                }
-                false => "",
+        if let Some(what) = obstacle
+            && is_wanted
+        {
+            let hint = if sharing.obstacle.is_none() && has_host {
+                ", and `order: start-first` lets two versions share the volume. Without that, a failed version stays down until you roll back"
+            } else {
+                ""
             };
             update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that{hint}"));
         }
@@ -258,11 +259,14 @@ fn take_port(
     is_needed: bool,
 ) -> Option<u16> {
     let listed = listed.iter().filter(|port| port.protocol == "TCP");
-    let mut ports = Vec::from_iter(listed.map(|port| port.inside));
+    let mut ports: Vec<_> = listed.map(|port| port.inside).collect();
     if let Some(item) = fields.take("port") {
-        ports = Vec::from_iter(item.read("a port from 1 to 65535", |text| {
-            text.parse::<u16>().ok().filter(|port| *port > 0)
-        }));
+        ports = item
+            .read("a port from 1 to 65535", |text| {
+                text.parse::<u16>().ok().filter(|port| *port > 0)
+            })
+            .into_iter()
+            .collect::<Vec<_>>();
     } else if ports.is_empty() {
         ports = exposed.to_vec();
     }

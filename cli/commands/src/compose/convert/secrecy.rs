@@ -43,8 +43,8 @@ impl Secrecy {
 
     /// Whether a part of a command has a credential.
     pub(super) fn is_in(&self, text: &str) -> bool {
-        let used = self.origins.in_commands.iter();
-        let mut credentials = used.filter(|(name, value)| is_credential(name, value));
+        let mut credentials =
+            self.origins.in_commands.iter().filter(|(name, value)| is_credential(name, value));
         self.is_on && (has_login(text) || credentials.any(|(_, value)| text.contains(value)))
     }
 
@@ -83,9 +83,8 @@ impl Secrecy {
         if hidden.is_empty() {
             return Vec::new();
         }
-        let entries = hidden.iter();
-        let data =
-            Value::from_iter(entries.map(|(name, value)| (key(name), STANDARD.encode(value))));
+        let data: Value =
+            hidden.iter().map(|(name, value)| (key(name), STANDARD.encode(value))).collect();
         let digest = skiff_image::digest(data.to_string().as_bytes());
         let secret = format!("{owner}-env-{:.8}", digest.hex());
         let meta = json!({"name": secret, "labels": {VARIABLES: owner}});
@@ -100,9 +99,10 @@ impl Secrecy {
 
 /// The key of a variable in a Secret, which allows fewer characters.
 fn key(name: &str) -> String {
-    match name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-        true => name.to_owned(),
-        false => format!("hex-{}", hex::encode(name)),
+    if name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        name.to_owned()
+    } else {
+        format!("hex-{}", hex::encode(name))
     }
 }
 

@@ -37,8 +37,10 @@ pub(super) fn narrow(conversion: &mut Conversion, target: &Destination, remarks:
 
     // The other services keep their files as they are.
     let workloads = steps.iter().filter_map(|step| step.unit.objects.first());
-    let used = workloads.flat_map(|workload| Template::of(workload).references());
-    let used: BTreeSet<String> = used.map(|(_, name)| name).collect();
+    let used: BTreeSet<String> = workloads
+        .flat_map(|workload| Template::of(workload).references())
+        .map(|(_, name)| name)
+        .collect();
     conversion.shared.retain(|object| {
         let is_config = matches!(object.kind(), "ConfigMap" | "Secret");
         !is_config || used.contains(json::name(object))

@@ -146,7 +146,7 @@ fn writes_data(storage: &Storage, life: Life) -> bool {
     let is_lasting = |volume: &&Value| {
         let source = volume.get("persistentVolumeClaim");
         let is_anonymous = crate::json::text(volume, "/name").starts_with(PREFIX);
-        let claim = source.filter(|_| life != Life::Project || !is_anonymous);
+        let claim = if life != Life::Project || !is_anonymous { source } else { None };
         claim.or(volume.get("hostPath")).is_some()
     };
     let is_written = |volume: &Value| {
@@ -230,7 +230,9 @@ fn access(
     }
     let networks = &shared.networks;
     objects.extend(networks.published_ports_policy(name, ports, route.published()));
-    objects.extend((mode == NetworkMode::None).then(|| networks::disconnect(name)));
+    if mode == NetworkMode::None {
+        objects.push(networks::disconnect(name));
+    }
     objects
 }
 

@@ -123,9 +123,10 @@ impl Storage {
             let is_file = matches!(found, PathEntry::File(_));
             let has_files = matches!(&found, PathEntry::Directory(names) if !names.is_empty());
             // A copy would not show what a service writes to the directory.
-            let is_written = shared.written.iter().any(|other| match *other == place {
-                true => !is_file,
-                false => {
+            let is_written = shared.written.iter().any(|other| {
+                if *other == place {
+                    !is_file
+                } else {
                     other != "/" && Path::new(&place).starts_with(other)
                         || Path::new(other).starts_with(&place)
                 }

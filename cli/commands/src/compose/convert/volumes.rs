@@ -123,7 +123,7 @@ impl<'r> Volumes<'r> {
         let is_new = !target.claims.contains(&claim);
         let existing =
             directories.iter().chain([&name]).find(|name| target.directories.contains(*name));
-        let existing = existing.filter(|_| !target.own_claims.contains(&claim));
+        let existing = if target.own_claims.contains(&claim) { None } else { existing };
         if let Some(name) =
             existing.or(directories.first().filter(|_| target.avoids_claims && is_new))
         {

@@ -204,8 +204,7 @@ fn integer(text: &str) -> Option<Value> {
         return None;
     }
     let (radix, text) = (if digits.starts_with('0') { 8 } else { 10 }, text.replace('_', ""));
-    let number = i64::from_str_radix(&text, radix).ok().map(Value::from);
-    number.or_else(|| text.parse().ok().map(float))
+    i64::from_str_radix(&text, radix).ok().map(Value::from).or_else(|| text.parse().ok().map(float))
 }
 
 /// Reads a date or a time in UTC, and formats it as Go does.

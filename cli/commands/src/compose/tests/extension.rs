@@ -96,7 +96,7 @@ fn a_named_service_brings_its_dependencies_and_only_its_own_files() {
         up(file, Destination { selected, ..Destination::default() })
     };
     let (converted, _) = select("tool");
-    let names = Vec::from_iter(converted.steps.iter().map(|step| &step.unit.name));
+    let names: Vec<_> = converted.steps.iter().map(|step| &step.unit.name).collect();
     assert_eq!(names, ["db", "tool-pre-start-1", "tool"]);
     assert_eq!(converted.shared.len(), 0);
     assert_eq!(select("other").0.shared.len(), 1);

@@ -97,11 +97,11 @@ fn the_steps_of_pre_start_run_in_order_before_their_service() {
         pre_start: [{command: chown app /v, user: '0'}, {command: [migrate], image: b, environment: [A=two]}]";
     let (converted, _) = up(fields, "");
     let order = converted.steps.iter().map(|step| {
-        let after = Vec::from_iter(step.after.iter().map(|one| one.name.as_str()));
+        let after: Vec<_> = step.after.iter().map(|one| one.name.as_str()).collect();
         format!("{} {after:?}", step.unit.name)
     });
     assert_eq!(
-        Vec::from_iter(order),
+        order.into_iter().collect::<Vec<_>>(),
         [
             "web-pre-start-1 []",
             r#"web-pre-start-2 ["web-pre-start-1"]"#,
@@ -144,7 +144,7 @@ fn a_password_is_only_in_a_secret_however_it_is_spelled() {
         let (converted, remarks) = up(fields, "");
         assert_eq!(remarks, [""; 0], "{fields}");
         let objects = converted.steps.iter().flat_map(|step| &step.unit.objects);
-        let shown = Value::from_iter(objects.cloned()).to_string();
+        let shown = objects.cloned().collect::<Value>().to_string();
         assert!(!shown.contains("t0k3n"), "{fields}: {shown}");
         let secret = converted.shared[0]["metadata"]["name"].as_str().unwrap();
         assert!(shown.contains(secret), "{fields}: {shown}");

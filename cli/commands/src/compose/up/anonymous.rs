@@ -103,8 +103,8 @@ impl Service<'_> {
         let filled: Option<Vec<String>> = cluster.client.json(request).await.ok();
         let mut paths = self.wanted.anonymous().into_keys().collect::<Vec<_>>();
         paths.extend(filled.iter().flatten().cloned());
-        let names =
-            BTreeMap::from_iter(paths.into_iter().map(|path| (path.clone(), pod_name(&path))));
+        let names: BTreeMap<_, _> =
+            paths.into_iter().map(|path| (path.clone(), pod_name(&path))).collect();
         let service = self.step.unit.name.clone();
         let node = pod.spec().node_name();
         for (path, directory) in &names {
@@ -121,7 +121,7 @@ impl Service<'_> {
                 ));
             }
         }
-        let volumes = Vec::from_iter(self.wanted.anonymous().into_values());
+        let volumes: Vec<_> = self.wanted.anonymous().into_values().collect();
         if self.step.unit.route.sites().next().is_some() && self.writes_only(&volumes) {
             for claim in volumes.iter().filter_map(claim_name) {
                 self.annotate(claim, REPLACE, Replacement::Always.text());
@@ -132,8 +132,7 @@ impl Service<'_> {
 
     /// Whether these are all of its claims and host paths.
     fn writes_only(&self, volumes: &[Volume]) -> bool {
-        let all = self.wanted.spec().volumes().iter();
-        let mut others = all.filter(|one| !volumes.contains(one));
+        let mut others = self.wanted.spec().volumes().iter().filter(|one| !volumes.contains(one));
         !self.step.unit.is_on_node && others.all(|one| claim_name(one).is_none())
     }
 

@@ -54,7 +54,11 @@ fn flags(args: &BuildArgs) -> Vec<String> {
     flags.extend(args.arguments.iter().map(|pair| format!("--build-arg={pair}")));
     flags.extend(args.ssh.iter().map(|id| format!("--ssh={id}")));
     flags.extend(args.builder.iter().map(|name| format!("--builder={name}")));
-    flags.extend(args.no_cache.then(|| "--no-cache".to_owned()));
-    flags.extend(args.pull.then(|| "--pull".to_owned()));
+    if args.no_cache {
+        flags.push("--no-cache".to_owned());
+    }
+    if args.pull {
+        flags.push("--pull".to_owned());
+    }
     flags
 }

@@ -63,9 +63,12 @@ impl Change {
         let claim = &self.claim;
         let size = self.new_bytes.map(quantity::format_bytes);
         let lines = [
-            size.map(|size| match self.is_converted {
-                true => format!("The claim {claim} gets a size of {size}."),
-                false => format!("The claim {claim} grows to {size}."),
+            size.map(|size| {
+                if self.is_converted {
+                    format!("The claim {claim} gets a size of {size}.")
+                } else {
+                    format!("The claim {claim} grows to {size}.")
+                }
             }),
             self.copies.map(|count| format!("The claim {claim} gets {count} copies.")),
             self.is_converted
@@ -120,7 +123,7 @@ pub(super) async fn apply(
             let _: Value = cluster.client.patch(&key, None, &patch, &options).await?;
         }
     }
-    let converted = Vec::from_iter(changes.iter().filter(|one| one.is_converted));
+    let converted: Vec<_> = changes.iter().filter(|one| one.is_converted).collect();
     // A user who may not convert fails here, before anything stops.
     let mut claims = Vec::new();
     for change in &converted {
@@ -133,7 +136,7 @@ pub(super) async fn apply(
         }
         Ok(())
     };
-    let names = Vec::from_iter(converted.iter().map(|one| one.claim.as_str()));
+    let names: Vec<_> = converted.iter().map(|one| one.claim.as_str()).collect();
     Box::pin(while_unused(cluster, &names, live, timeout, convert)).await
 }
 
@@ -153,8 +156,12 @@ pub(super) async fn while_unused(
     let is_stopped = |(_, workload): &&Stored| {
         crate::json::flag(workload, "/spec/suspend") || view::start_patch(workload).is_some()
     };
-    let users = live.iter().filter(is_user).filter(|one| !is_stopped(one));
-    let users = users.map(|(key, _)| key.name.to_string()).collect();
+    let users = live
+        .iter()
+        .filter(is_user)
+        .filter(|one| !is_stopped(one))
+        .map(|(key, _)| key.name.to_string())
+        .collect();
     let stop_and_work = async {
         control::stop(cluster, live, &users, timeout).await?;
         work.await
@@ -187,8 +194,8 @@ mod tests {
                 "spec": {"storageClassName": class, "resources": {"requests": {"storage": "1Gi"}}}});
             let claim = serde_json::from_value(claim).unwrap();
             let (change, limit) = Change::of("c", &claim, Wish { copies, bytes });
-            let lines = Vec::from_iter(change.lines().into_iter().chain(limit));
-            let parts = Vec::from_iter(expected.split_terminator('|'));
+            let lines: Vec<_> = change.lines().into_iter().chain(limit).collect();
+            let parts: Vec<_> = expected.split_terminator('|').collect();
             assert_eq!(lines.len(), parts.len(), "{lines:?}");
             for (line, part) in lines.iter().zip(parts) {
                 assert!(line.contains(part), "{line}");

@@ -54,9 +54,10 @@ pub(super) async fn run(command: &mut Command, failure: &str) -> Result<(), CliE
     let status = command.status().await.map_err(|source| {
         CliError::process("cannot run `docker`, which builds the image", source)
     })?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(CliError::Failed(format!("{failure}; nothing was deployed"))),
+    if status.success() {
+        Ok(())
+    } else {
+        Err(CliError::Failed(format!("{failure}; nothing was deployed")))
     }
 }
 

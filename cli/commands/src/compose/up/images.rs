@@ -52,8 +52,8 @@ pub(super) fn named(step: &OrderedService) -> &str {
 pub(super) fn build_order(
     steps: &[OrderedService],
 ) -> Result<Vec<(&OrderedService, &Build)>, CliError> {
-    let mut waiting =
-        Vec::from_iter(steps.iter().filter_map(|step| Some((step, step.unit.build.as_ref()?))));
+    let mut waiting: Vec<_> =
+        steps.iter().filter_map(|step| Some((step, step.unit.build.as_ref()?))).collect();
     let mut order: Vec<(&OrderedService, &Build)> = Vec::new();
     while let Some((first, _)) = waiting.first() {
         let is_built =
@@ -132,7 +132,7 @@ impl<'a, 'b> Images<'a, 'b> {
     /// An image that is used by its name.
     async fn loaded(&self, step: &OrderedService, name: &str) -> Result<Image, CliError> {
         let records = images::resolve(&self.cluster.client, name).await?;
-        let digests = Vec::from_iter(records.iter().map(|record| record.config.digest.short()));
+        let digests: Vec<_> = records.iter().map(|record| record.config.digest.short()).collect();
         let required = step.unit.objects.first().and_then(architecture);
         let arch = match (required, records.as_slice()) {
             (None, [only]) => only.platform.strip_prefix("linux/"),
@@ -206,7 +206,7 @@ impl<'a, 'b> Images<'a, 'b> {
             return Ok(None);
         }
         let released = kept.or(self.released(service));
-        image.ports = Vec::from_iter(released.and_then(|one| one.port));
+        image.ports = released.and_then(|one| one.port).into_iter().collect::<Vec<_>>();
         let pulls = |workload: &Value| {
             Container::of(marks::container(workload)).image_pull_policy() == "Always"
         };
@@ -231,8 +231,7 @@ impl<'a, 'b> Images<'a, 'b> {
     /// When an image was last sent to the cluster.
     async fn load_time(&mut self, name: &str) -> Result<Option<Millis>, CliError> {
         let name = ImageName::parse(name).canonical();
-        let mut all = self.catalog().await?.items.iter();
-        let found = all.find(|item| item.record.canonical() == name);
+        let found = self.catalog().await?.items.iter().find(|item| item.record.canonical() == name);
         Ok(found.and_then(|item| Millis::parse(&item.loaded)))
     }
 
@@ -257,9 +256,10 @@ impl<'a, 'b> Images<'a, 'b> {
         let service = &step.unit.name;
         let platforms = self.catalog().await?.platforms.clone();
         let workload = step.unit.objects.first().unwrap_or(&Value::Null);
-        let of_data = match platforms.len() > 1 {
-            true => platform::of_data(self.cluster, workload, &draft.shared).await?,
-            false => None,
+        let of_data = if platforms.len() > 1 {
+            platform::of_data(self.cluster, workload, &draft.shared).await?
+        } else {
+            None
         };
         let wishes = Wishes {
             listed: &build.platforms,

@@ -186,8 +186,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliE
         }
         Ok(())
     };
-    let replaced = imports.iter().filter(|one| one.replaces);
-    let replaced = Vec::from_iter(replaced.map(|one| &*one.claim.key.name));
+    let replaced: Vec<_> =
+        imports.iter().filter(|one| one.replaces).map(|one| &*one.claim.key.name).collect();
     Box::pin(claims::while_unused(cluster, &replaced, &live, args.timeout, work)).await
 }
 

@@ -32,9 +32,9 @@ pub(super) async fn prepare(
             .get(&step.unit.name)
             .is_none_or(|image| image.built.is_none() && image.digest.is_none())
     };
-    let names = steps.iter().filter(is_pulled).map(|step| ImageName::parse(images::named(step)));
-    let names = Vec::from_iter(names);
-    let hosts = BTreeSet::from_iter(names.iter().map(ImageName::registry));
+    let names: Vec<_> =
+        steps.iter().filter(is_pulled).map(|step| ImageName::parse(images::named(step))).collect();
+    let hosts: BTreeSet<_> = names.iter().map(ImageName::registry).collect();
     let mut secrets = Vec::new();
     for host in hosts {
         let name = text::distinct_name(&format!("{}-login-{host}", project.id.name));

@@ -15,10 +15,7 @@ use crate::output::error::CliError;
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 
 /// The architecture that this machine's Docker most likely builds without emulation.
-pub(super) const BUILDER: &str = match cfg!(target_arch = "aarch64") {
-    true => "arm64",
-    false => "amd64",
-};
+pub(super) const BUILDER: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 /// What decides a service's platform. The first two fields restrict it; the others are preferences, strongest first.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,7 +94,8 @@ pub(super) async fn of_data(
     workload: &Value,
     shared: &[Value],
 ) -> Result<Option<String>, CliError> {
-    let mut nodes = Vec::from_iter(selected(workload, "kubernetes.io/hostname").map(str::to_owned));
+    let mut nodes: Vec<_> =
+        selected(workload, "kubernetes.io/hostname").map(str::to_owned).into_iter().collect();
     for volume in Pod::of(marks::pod(workload)).spec().volumes() {
         let Some(name) = volume.persistent_volume_claim().claim_name_opt() else {
             continue;

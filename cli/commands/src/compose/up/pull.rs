@@ -168,7 +168,14 @@ impl Inspector<'_> {
         match self.ask(step, name, known, pull).await {
             Ok(Answer::Found(facts)) => {
                 image.pinned = choose(&facts, image.pinned.take()).filter(|_| is_pinned);
-                image.volumes = Some(Vec::from_iter(BTreeSet::from_iter(facts.volumes)));
+                image.volumes = Some(
+                    facts
+                        .volumes
+                        .into_iter()
+                        .collect::<BTreeSet<_>>()
+                        .into_iter()
+                        .collect::<Vec<_>>(),
+                );
             }
             Ok(Answer::Failed(why)) => return Ok(Some(why)),
             Ok(Answer::Missing) => {}
@@ -210,7 +217,7 @@ impl Inspector<'_> {
     async fn logins_for(&self, image: &str, known: &Destination) -> Vec<Secret> {
         let client = &self.cluster.client;
         let own = known.pull_secrets.get(ImageName::parse(image).registry());
-        let mut names = Vec::from_iter(own.cloned());
+        let mut names: Vec<_> = own.cloned().into_iter().collect();
         if names.is_empty() {
             let key = self.cluster.key(Kind::ServiceAccount, "default");
             let account = client.get::<ServiceAccount>(&key).await.unwrap_or_default();
@@ -230,8 +237,7 @@ impl Inspector<'_> {
 
 /// One of an image's digests. An image may have several, and keeping the `former` one restarts nothing.
 fn choose(facts: &Facts, former: Option<String>) -> Option<String> {
-    let former = former.filter(|digest| facts.digests.contains(digest));
-    former.or(facts.digests.iter().min().cloned())
+    former.filter(|digest| facts.digests.contains(digest)).or(facts.digests.iter().min().cloned())
 }
 
 /// Runs `skiff compose pull`.

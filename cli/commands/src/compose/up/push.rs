@@ -112,7 +112,7 @@ impl Receiver {
 async fn respond(State(receiver): State<Arc<Receiver>>, request: Request) -> Response {
     receiver.contacted.notify_one();
     let (parts, body) = request.into_parts();
-    let path = Vec::from_iter(parts.uri.path().split('/').skip(3));
+    let path: Vec<_> = parts.uri.path().split('/').skip(3).collect();
     let mut received = receiver.received.lock().await;
     let response = match (parts.method.as_str(), &path[..]) {
         ("GET", []) => Ok(().into_response()),

@@ -83,7 +83,8 @@ pub(super) fn orphans(
     let is_left_out = |name: &str| project.defines(name) && !is_written(name);
     for (key, object) in existing {
         let is_wanted = |name: &String| project.defines(name) || is_written(name);
-        let service = service_of(object).filter(|_| key.kind != Kind::PersistentVolumeClaim);
+        let service =
+            if key.kind != Kind::PersistentVolumeClaim { service_of(object) } else { None };
         match service.filter(|name| !is_wanted(name)) {
             Some(_) if marks::label(object, PRECEDES).is_some_and(is_left_out) => {}
             Some(_) if removes || marks::label(object, PRECEDES).is_some() => {
@@ -108,11 +109,14 @@ pub(super) async fn remove_old_variables(
     project: &release::Project,
     existing: &[Stored],
 ) -> Option<()> {
-    let mut old = Vec::from_iter(existing.iter().filter(|(_, object)| {
-        let created = object.metadata().creation_timestamp();
-        marks::label(object, VARIABLES).is_some()
-            && created.is_some_and(|at| age::now().since(at) > VARIABLES_AGE_MIN)
-    }));
+    let mut old: Vec<_> = existing
+        .iter()
+        .filter(|(_, object)| {
+            let created = object.metadata().creation_timestamp();
+            marks::label(object, VARIABLES).is_some()
+                && created.is_some_and(|at| age::now().since(at) > VARIABLES_AGE_MIN)
+        })
+        .collect();
     let client = &project.client;
     let all = ListOptions::default();
     for kind in [Kind::ReplicaSet, Kind::Pod, Kind::CronJob] {

@@ -127,9 +127,10 @@ async fn other_contact(cluster: &Cluster, given: Option<&str>) -> Result<Option<
     if stored.data().text("contact") == given {
         return Ok(None);
     }
-    match is_address(given) {
-        true => Ok(Some(given.to_owned())),
-        false => Err(CliError::Usage(format!("--acme-email {given:?} is not an email address"))),
+    if is_address(given) {
+        Ok(Some(given.to_owned()))
+    } else {
+        Err(CliError::Usage(format!("--acme-email {given:?} is not an email address")))
     }
 }
 
@@ -259,8 +260,13 @@ async fn until_served(
     let key = cluster.key(Kind::Ingress, &site.name);
     let ingress = until_addressed(cluster, &key).await?;
     check_owner(cluster, &key, site).await?;
-    let gateways = Ingress::of(&ingress).status().load_balancer().ingress().iter();
-    let addresses = Vec::from_iter(gateways.map(|one| one.ip()));
+    let addresses: Vec<_> = Ingress::of(&ingress)
+        .status()
+        .load_balancer()
+        .ingress()
+        .iter()
+        .map(|one| one.ip())
+        .collect();
     let hosts = site.hosts.join(" and ");
     print::note(&format!("DNS must lead {hosts} to {}", addresses.join(", ")));
     let is_private = |text: &&str| text.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private());
@@ -328,8 +334,8 @@ async fn until_certified(
     let mut progress = print::Progress::default();
     loop {
         let secret: Value = cluster.client.get_opt(&key).await?.unwrap_or_default();
-        let covered =
-            Vec::from_iter(json::annotation(&secret, "gateway.skiff.io/acme-hosts").split(','));
+        let covered: Vec<_> =
+            json::annotation(&secret, "gateway.skiff.io/acme-hosts").split(',').collect();
         let Some(host) = site.certified.iter().find(|host| !covered.contains(&host.as_str()))
         else {
             return Ok(has_waited);

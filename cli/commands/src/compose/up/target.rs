@@ -48,8 +48,8 @@ pub(super) fn locate(error: Error, project: &Project, target: &Target) -> CliErr
     let Error::Write { key, source } = error else {
         return error.into();
     };
-    let mut services = target.services.iter();
-    let service = services.find(|service| service.objects.iter().any(|one| one.key == key));
+    let service =
+        target.services.iter().find(|service| service.objects.iter().any(|one| one.key == key));
     let name = service.map_or("", |service| &service.name);
     let wanted = target.objects().find(|one| one.key == key);
     let manifest = Manifest {

@@ -43,7 +43,7 @@ pub(crate) fn select(args: &Pruning, manifests: &mut Vec<Manifest>) -> Result<()
     manifests.retain(|manifest| {
         let labels = manifest.value.metadata().labels().entries();
         selector
-            .matches(&Labels::from_iter(labels.map(|(key, value)| (key, json::text(value, "")))))
+            .matches(&labels.map(|(key, value)| (key, json::text(value, ""))).collect::<Labels>())
     });
     if manifests.is_empty() || text.trim().is_empty() {
         return Err(CliError::Usage(format!("no manifest has the labels {text:?}")));
@@ -60,11 +60,11 @@ pub(crate) async fn obsolete(
     if !args.prune || manifests.is_empty() {
         return Ok(Vec::new());
     }
-    let named = args.prune_allowlist.iter().map(|word| kind(word));
-    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let named =
+        args.prune_allowlist.iter().map(|word| kind(word)).collect::<Result<Vec<_>, _>>()?;
     let kinds = if named.is_empty() { &KINDS[..] } else { &named };
-    let namespaces =
-        BTreeSet::from_iter(manifests.iter().map(|one| &*one.key.namespace).chain([""]));
+    let namespaces: BTreeSet<_> =
+        manifests.iter().map(|one| &*one.key.namespace).chain([""]).collect();
     let options = args.selector.clone().map(ListOptions::labels).unwrap_or_default();
     let mut all = Vec::new();
     for &kind in kinds {

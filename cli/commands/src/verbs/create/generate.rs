@@ -58,7 +58,7 @@ fn binding(args: &BindingArgs) -> Value {
     let named = |kind: &str, name: &String| json!({"apiGroup": "rbac.authorization.k8s.io", "kind": kind, "name": name});
     let users = args.users.iter().map(|name| named("User", name));
     let groups = args.groups.iter().map(|name| named("Group", name));
-    let subjects = Vec::from_iter(users.chain(groups));
+    let subjects: Vec<_> = users.chain(groups).collect();
     json!({"roleRef": named("ClusterRole", &args.clusterrole), "subjects": subjects})
 }
 
@@ -66,8 +66,10 @@ fn container(image: &str, port: Option<u16>, command: &[String]) -> Value {
     let name = ImageName::parse(image).name.rsplit('/').next().unwrap_or_default();
     let mut fields = vec![("name", json!(name.replace(['_', '.'], "-"))), ("image", json!(image))];
     fields.extend(port.map(|port| ("ports", json!([{"containerPort": port}]))));
-    fields.extend((!command.is_empty()).then(|| ("command", json!(command))));
-    Value::from_iter(fields)
+    if !command.is_empty() {
+        fields.push(("command", json!(command)));
+    }
+    fields.into_iter().collect()
 }
 
 /// One registry's entry in a Docker configuration.
@@ -203,8 +205,8 @@ impl Data {
     }
 
     fn secret(self, type_: &str) -> Value {
-        let data =
-            Value::from_iter(self.0.into_iter().map(|(key, value)| (key, STANDARD.encode(value))));
+        let data: Value =
+            self.0.into_iter().map(|(key, value)| (key, STANDARD.encode(value))).collect();
         json!({"type": type_, "data": data})
     }
 

@@ -19,8 +19,7 @@ pub(super) async fn users(cluster: &Cluster, claim: &Value) -> Option<Vec<String
         // Also count a pod that owns the claim, because pods own the claims of their ephemeral volumes.
         pod.spec().volumes().iter().any(named) || json::controls(pod, claim)
     };
-    let users = pods.iter().filter(mounts);
-    Some(users.map(|pod| json::name(pod).to_owned()).collect())
+    Some(pods.iter().filter(mounts).map(|pod| json::name(pod).to_owned()).collect())
 }
 
 pub(super) fn describe(

@@ -39,8 +39,9 @@ pub(super) fn ingress(object: &Ingress, behind: &IngressBackends, sheet: &mut Sh
     sheet.list(0, "Address", vec![balancer(object.status().load_balancer())]);
     let class = object.spec().ingress_class_name();
     sheet.field(0, "Ingress Class", class);
-    let fallback = Some(object.spec().default_backend()).filter(|one| one.exists());
-    let fallback = fallback.map_or_else(|| "<default>".to_owned(), |one| backend(one, behind));
+    let fallback = Some(object.spec().default_backend())
+        .filter(|one| one.exists())
+        .map_or_else(|| "<default>".to_owned(), |one| backend(one, behind));
     sheet.field(0, "Default backend", &fallback);
     let tls = object.spec().tls();
     if !tls.is_empty() {

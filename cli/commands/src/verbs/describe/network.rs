@@ -98,8 +98,7 @@ pub(super) fn service(object: &Service, slices: &[EndpointSlice], sheet: &mut Sh
 /// The IP addresses and hostnames in `status.loadBalancer`.
 pub(super) fn balancer(status: &LoadBalancerStatus) -> String {
     let all = status.ingress();
-    let all = all.iter().map(|one| non_empty_or(one.ip(), one.hostname()));
-    all.collect::<Vec<_>>().join(", ")
+    all.iter().map(|one| non_empty_or(one.ip(), one.hostname())).collect::<Vec<_>>().join(", ")
 }
 
 /// Describes an Endpoints object.
@@ -110,8 +109,8 @@ pub(super) fn endpoints(object: &Endpoints, sheet: &mut Sheet) {
         for (name, field) in
             [("Addresses", "/addresses"), ("NotReadyAddresses", "/notReadyAddresses")]
         {
-            let all = json::items(subset, field).iter();
-            let all: Vec<&str> = all.map(|one| json::text(one, "/ip")).collect();
+            let all: Vec<&str> =
+                json::items(subset, field).iter().map(|one| json::text(one, "/ip")).collect();
             sheet.field(1, name, &all.join(","));
         }
         ports(subset.ports(), 1, sheet);

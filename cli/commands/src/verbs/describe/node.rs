@@ -76,7 +76,8 @@ fn effective(pod: &Pod, part: &str, resource: &str) -> i64 {
     let spec = pod.spec();
     let of = |owner: &Value| amount(owner.get("resources")?.get(part)?, resource);
     let sum = of(spec).unwrap_or_else(|| Requests::peak(spec, |one| of(one).unwrap_or(0)));
-    let overhead = amount(spec.overhead(), resource).filter(|_| sum > 0 || part == "requests");
+    let overhead =
+        if sum > 0 || part == "requests" { amount(spec.overhead(), resource) } else { None };
     sum.saturating_add(overhead.unwrap_or(0))
 }
 
@@ -120,7 +121,7 @@ fn allocation(node: &Node, pods: &[Value], sheet: &mut Sheet) {
     sheet.table(1, &headings, rows);
     sheet.heading(0, "Allocated resources");
     let row = |resource: &str| {
-        Vec::from_iter([resource.to_owned()].into_iter().chain(shares(node, pods, resource)))
+        [resource.to_owned()].into_iter().chain(shares(node, pods, resource)).collect::<Vec<_>>()
     };
     let rows = ["cpu", "memory", "ephemeral-storage"].map(row);
     sheet.table(1, &["Resource", "Requests", "Limits"], rows.into());

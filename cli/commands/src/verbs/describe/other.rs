@@ -38,7 +38,8 @@ pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sh
     {
         let (label, items) = (title(name), json::items(value, ""));
         let cells = || items.iter().flat_map(|item| json::entries(item, ""));
-        let mut columns = Vec::from_iter(BTreeSet::from_iter(cells().map(|(name, _)| name)));
+        let mut columns: Vec<_> =
+            cells().map(|(name, _)| name).collect::<BTreeSet<_>>().into_iter().collect();
         columns.sort_by_key(|name| {
             (!["type", "kind", "name"].contains(name), *name != "status", *name == "message")
         });
@@ -61,14 +62,14 @@ pub(super) fn fields(map: &Value, skipped: &[&str], level: usize, sheet: &mut Sh
             sheet.heading(level, &label);
             fields(value, &[], level + 1, sheet);
         } else if columns.len() <= COLUMNS_MAX && cells().all(|(_, value)| is_scalar(value)) {
-            let titles = Vec::from_iter(columns.iter().map(|name| title(name)));
+            let titles: Vec<_> = columns.iter().map(|name| title(name)).collect();
             let rows = items.iter().map(|item| {
                 columns.iter().map(|name| item.get(name).map(shown).unwrap_or_default()).collect()
             });
             sheet.heading(level, &label);
             sheet.table(
                 level + 1,
-                &Vec::from_iter(titles.iter().map(String::as_str)),
+                &titles.iter().map(String::as_str).collect::<Vec<_>>(),
                 rows.collect(),
             );
         } else {
@@ -161,7 +162,7 @@ mod tests {
             "status": {"conditions": [{"message": "why", "status": "False", "type": "Ready"}]}});
         let mut sheet = Sheet::default();
         describe(&object, &mut sheet);
-        let text = Vec::from_iter(sheet.text().split_whitespace()).join(" ");
+        let text = sheet.text().split_whitespace().collect::<Vec<_>>().join(" ");
         for expected in [
             "Hosts: a b",
             "Match Labels: myApp=x",

@@ -96,8 +96,7 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
 
 /// Formats a port, as in `80/TCP`, `8000-8010/TCP` or `<any>/UDP`.
 fn port(port: &NetworkPolicyPort) -> String {
-    let first = port.pointer("/port").map(shown);
-    let first = first.unwrap_or_else(|| "<any>".to_owned());
+    let first = port.pointer("/port").map(shown).unwrap_or_else(|| "<any>".to_owned());
     let last = port.pointer("/endPort").map(shown);
     let last = last.map_or_else(String::new, |last| format!("-{last}"));
     format!("{first}{last}/{}", port.protocol())

@@ -190,9 +190,10 @@ pub(super) fn volumes(spec: &PodSpec, level: usize, sheet: &mut Sheet) {
             sheet.field(level + 2, "Type", kind);
             for (key, value) in json::entries(detail, "") {
                 let sources = json::items(value, "").iter().filter(|_| key == "sources");
-                let kinds =
-                    sources.flat_map(|source| json::entries(source, "").map(|(kind, _)| kind));
-                let kinds = Vec::from_iter(kinds).join(", ");
+                let kinds = sources
+                    .flat_map(|source| json::entries(source, "").map(|(kind, _)| kind))
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 sheet.field(level + 2, key, non_empty_or(&kinds, &shown(value)));
             }
         }

@@ -121,8 +121,7 @@ pub(super) fn cron_job(object: &CronJob, sheet: &mut Sheet) {
         ("Last Successful Time", "/status/lastSuccessfulTime"),
     ];
     fields(&status, sheet);
-    let active = object.status().active().iter();
-    let active = active.map(|job| job.name().to_owned());
+    let active = object.status().active().iter().map(|job| job.name().to_owned());
     sheet.list(0, "Active Jobs", active.collect());
 }
 

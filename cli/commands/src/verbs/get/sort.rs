@@ -103,8 +103,10 @@ mod tests {
             (json!(["a01", "a1", "a001b"]), r#"["a01","a1","a001b"]"#),
         ];
         for (values, expected) in cases {
-            let values = values.as_array().unwrap().iter();
             let mut objects: Vec<Value> = values
+                .as_array()
+                .unwrap()
+                .iter()
                 .map(|value| if value.is_null() { json!({}) } else { json!({"a": {"b": value}}) })
                 .collect();
             by(".a.b", &mut objects, whole).unwrap();

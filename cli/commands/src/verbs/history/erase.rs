@@ -46,10 +46,11 @@ pub(super) async fn run(
     print::note(
         "Backups keep their copies, and so does the encrypted Raft log until it is compacted. Change a password that was exposed.",
     );
-    match report.pending.is_empty() {
-        true => Ok(()),
-        false => Err(CliError::usage(
+    if report.pending.is_empty() {
+        Ok(())
+    } else {
+        Err(CliError::usage(
             "not every server has confirmed; each erases the version once it is reachable and upgraded. Repeat this command to check",
-        )),
+        ))
     }
 }

@@ -59,7 +59,7 @@ pub(super) fn lines(changes: &[EditView], mut requests: &[Value]) -> Vec<String>
     rows.iter().for_each(|row| table.row(row.cells()));
     let table = table.text(true);
     let mut table = table.lines().map(str::to_owned);
-    let mut lines = Vec::from_iter(table.next());
+    let mut lines: Vec<_> = table.next().into_iter().collect();
     for (line, row) in table.zip(rows) {
         lines.push(line);
         let fields = row.change.iter().flat_map(|change| &change.fields);
@@ -121,7 +121,7 @@ mod tests {
             [(10, "create", "", ""), (21, "patch", "", "spec"), (30, "create", "exec", "")]
                 .map(request);
         let shown = lines(&changes, &requests);
-        let words = |line: &String| Vec::from_iter(line.split_whitespace().skip(1)).join(" ");
+        let words = |line: &String| line.split_whitespace().skip(1).collect::<Vec<_>>().join(" ");
         let expected = [
             "- - ann ip create",
             "20 kubectl ann ip patch spec",
@@ -129,6 +129,6 @@ mod tests {
             "- - ann ip create exec",
             "40 kubectl ann - delete",
         ];
-        assert_eq!(Vec::from_iter(shown[1..].iter().map(words)), expected);
+        assert_eq!(shown[1..].iter().map(words).collect::<Vec<_>>(), expected);
     }
 }

@@ -46,13 +46,12 @@ pub(super) fn substitutes(
     group: Option<&Group>,
 ) -> Vec<DeletedPod> {
     let owner = group.and_then(|group| group.owner.as_ref());
-    let created = owner.map(|(_, owner)| owner.metadata().creation_timestamp_text());
-    let created = created.and_then(Millis::parse).unwrap_or_default();
+    let created = owner
+        .map(|(_, owner)| owner.metadata().creation_timestamp_text())
+        .and_then(Millis::parse)
+        .unwrap_or_default();
     pods.retain(|one| one.pod.created_millis >= created.0);
-    match args.all_pods {
-        true => pods,
-        false => pods.pop().into_iter().collect(),
-    }
+    if args.all_pods { pods } else { pods.pop().into_iter().collect() }
 }
 
 /// Prints the logs of the pods.
@@ -77,8 +76,10 @@ pub(super) async fn show(
         }
     }
     if let (true, [only]) = (logs.is_empty(), pods) {
-        let kept = only.runs.iter();
-        let kept = kept.map(|run| format!("{} (restart {})", run.container, run.restart_count));
+        let kept = only
+            .runs
+            .iter()
+            .map(|run| format!("{} (restart {})", run.container, run.restart_count));
         return Err(CliError::Usage(format!(
             "pod {} was deleted, and that log is not kept; kept are: {}",
             only.pod.name,

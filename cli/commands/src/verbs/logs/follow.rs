@@ -138,8 +138,8 @@ async fn next_event(watch: &mut Option<Watcher>) -> Result<Event, ClientError> {
 /// Whether the event shows that the workload starts no more pods: it was deleted, or it is a Job that has finished.
 fn ends_owner(event: &Event) -> bool {
     let has_finished = |owner: &Value| {
-        let conditions = ["Complete", "Failed"].map(|kind| owner.condition(kind));
-        let mut conditions = conditions.into_iter().flatten();
+        let mut conditions =
+            ["Complete", "Failed"].map(|kind| owner.condition(kind)).into_iter().flatten();
         conditions.any(|condition| condition.status() == "True")
     };
     match event {

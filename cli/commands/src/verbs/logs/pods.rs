@@ -83,8 +83,7 @@ impl<'a> Pods<'a> {
 
     /// The number of selected containers in pods that have not ended.
     pub(super) fn active(&self) -> usize {
-        let active = self.pods.values().filter(|one| !one.ended.is_cancelled());
-        active.map(|one| one.logs.len()).sum()
+        self.pods.values().filter(|one| !one.ended.is_cancelled()).map(|one| one.logs.len()).sum()
     }
 
     /// Whether pods have run to completion, and no other pod is left.
@@ -95,8 +94,7 @@ impl<'a> Pods<'a> {
 
     /// Whether a run is waiting to be read.
     pub(super) fn has_due(&self) -> bool {
-        let mut pods = self.pods.values();
-        pods.any(|one| one.logs.iter().any(|log| one.is_due(log)))
+        self.pods.values().any(|one| one.logs.iter().any(|log| one.is_due(log)))
     }
 
     /// Returns a run that is waiting to be read. Its position must be handed to [`Self::finish`].
@@ -228,8 +226,9 @@ impl Followed {
 }
 
 fn container_status<'a>(pod: &'a Value, container: &str) -> Option<&'a Value> {
-    let lists = ["initContainer", "container", "ephemeralContainer"].into_iter();
-    let mut statuses = lists.flat_map(|list| json::items(pod, &format!("/status/{list}Statuses")));
+    let mut statuses = ["initContainer", "container", "ephemeralContainer"]
+        .into_iter()
+        .flat_map(|list| json::items(pod, &format!("/status/{list}Statuses")));
     statuses.find(|status| ContainerStatus::of(status).name() == container)
 }
 

@@ -156,9 +156,12 @@ impl Reader {
             (Some(at), _) => request.query("sinceTime", Millis::from(at).rfc3339()),
             (None, Some(began)) => {
                 // If an earlier response had no line, then every line is new.
-                let tail = tail(&self.args).filter(|_| !self.has_opened);
-                let since = self.args.since.map(|ago| ago.saturating_add(began.elapsed()));
-                let since = since.map(|ago| ago.as_secs().max(1).to_string());
+                let tail = if self.has_opened { None } else { tail(&self.args) };
+                let since = self
+                    .args
+                    .since
+                    .map(|ago| ago.saturating_add(began.elapsed()))
+                    .map(|ago| ago.as_secs().max(1).to_string());
                 request
                     .query_opt("tailLines", tail.map(|lines| lines.to_string()))
                     .query_opt("sinceSeconds", since)

@@ -35,7 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
 
 /// The pod and the path, unless the location is a local one.
 pub(crate) fn in_pod(location: &str) -> Option<(&str, &str)> {
-    location.split_once(':').filter(|_| !location.starts_with(['/', '.']))
+    if location.starts_with(['/', '.']) { None } else { location.split_once(':') }
 }
 
 /// Splits a path into its directory and file name. The name is `.` for paths such as `/` or `a/..`.
@@ -52,11 +52,12 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
     let unreadable = CliError::file("read", Path::new(&args.from));
     let from = Path::new(&args.from).canonicalize().map_err(unreadable)?;
     let test = container.open(&["test", "-d", to], false, false).await?;
-    let (dir, name) =
-        match to.ends_with('/') || relay_streams(test, None, [None, None]).await.is_ok() {
-            true => (to, split(&args.from).1),
-            false => split(to),
-        };
+    let (dir, name) = if to.ends_with('/') || relay_streams(test, None, [None, None]).await.is_ok()
+    {
+        (to, split(&args.from).1)
+    } else {
+        split(to)
+    };
     let mut command = vec!["tar", "-xmf", "-", "-C", dir];
     if args.no_preserve {
         command.extend(["--no-same-permissions", "--no-same-owner"]);
@@ -68,9 +69,10 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
         archive.follow_symlinks(false);
         // BusyBox tar cannot read sparse files.
         archive.sparse(false);
-        match from.is_dir() {
-            true => archive.append_dir_all(name, from),
-            false => archive.append_path_with_name(from, name),
+        if from.is_dir() {
+            archive.append_dir_all(name, from)
+        } else {
+            archive.append_path_with_name(from, name)
         }
     });
     relay_streams(server, Some(Box::new(Metered::new(reader))), [None, None]).await?;

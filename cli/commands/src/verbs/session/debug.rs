@@ -60,9 +60,10 @@ pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliEr
             container.name, container.pod.name
         ));
     }
-    match args.attach.unwrap_or(args.stdio.stdin) {
-        true => attach(&container, &pod, args).await,
-        false => Ok(()),
+    if args.attach.unwrap_or(args.stdio.stdin) {
+        attach(&container, &pod, args).await
+    } else {
+        Ok(())
     }
 }
 

@@ -57,15 +57,17 @@ fn ports(text: &str, pod: &Pod, service: Option<&Value>) -> Option<(u16, u16)> {
         text.split_once(':').map_or((None, text), |(local, port)| (Some(local), port));
     let number = |port: &Value, field| u16::try_from(json::at(port, field).as_u64()?).ok();
     let by_name = |name: &str| {
-        let containers = pod.spec().containers().iter();
-        let mut all = containers.flat_map(|one| one.ports());
-        let port = all.find(|port| port.name_json() == name)?;
+        let port = pod
+            .spec()
+            .containers()
+            .iter()
+            .flat_map(|one| one.ports())
+            .find(|port| port.name_json() == name)?;
         number(port, "/containerPort")
     };
     let (usual, remote) = match service {
         Some(service) => {
-            let mut all = Service::of(service).spec().ports().iter();
-            let port = all.find(|port| {
+            let port = Service::of(service).spec().ports().iter().find(|port| {
                 port.name_json() == wanted || number(port, "/port") == wanted.parse().ok()
             })?;
             (

@@ -50,7 +50,9 @@ pub(super) async fn pod(
         // A finished Job creates no more pods, so return its last one. Callers that need a running pod check for that.
         let has = |condition| field::condition(object, condition).is_some();
         let has_ended = has("Complete") || has("Failed");
-        if let Some(pod) = pods.last().filter(|_| has_ended) {
+        if let Some(pod) = pods.last()
+            && has_ended
+        {
             return Ok(Value::clone(pod));
         }
         if began.elapsed() >= args.pod_running_timeout {
@@ -82,6 +84,8 @@ pub(super) fn container<'a>(
 pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
     let lists =
         field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));
-    let mut all = lists.flat_map(|(_, list)| field::items(list, ""));
-    all.find(|one| text(one, "/name") == name).unwrap_or(&Value::Null)
+    lists
+        .flat_map(|(_, list)| field::items(list, ""))
+        .find(|one| text(one, "/name") == name)
+        .unwrap_or(&Value::Null)
 }

@@ -36,21 +36,26 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<Opti
                 .truncate(true)
                 .mode(mode)
                 .open(&path)
-                .map_err(|error| match path == to {
-                    true => explain(to, error),
-                    // The container chose the rest of this path, so it does not belong in a suggested command.
-                    false => error,
+                .map_err(|error| {
+                    if path == to {
+                        explain(to, error)
+                    } else {
+                        // The container chose the rest of this path, so it does not belong in a suggested command.
+                        error
+                    }
                 })?;
             left.set(u64::MAX);
             if io::copy(&mut entry, &mut file)? != size {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         } else if path == to {
-            let link = entry.link_name()?.filter(|_| kind.is_symlink());
-            let link =
-                link.ok_or_else(|| io::Error::other("it is neither a file nor a directory"))?;
+            let link = entry
+                .link_name()?
+                .filter(|_| kind.is_symlink())
+                .ok_or_else(|| io::Error::other("it is neither a file nor a directory"))?;
             target = Some(link.into_owned());
-        } else if let Some(first) = entry.link_name()?.filter(|_| kind.is_hard_link())
+        } else if let Some(first) = entry.link_name()?
+            && kind.is_hard_link()
             && let Ok(first) = local_path(&Path::new(".").join(first), name, to)
             && first.is_file()
             && first != path

@@ -26,14 +26,15 @@ fn port(number: i64, protocol: &str) -> Option<Port> {
 pub(super) fn by_rules(objects: &Objects) -> Vec<Exposed> {
     let services = objects.services.iter().flat_map(|one| service(one, &objects.node));
     let pods = objects.pods.iter().filter(|pod| !pod.spec().host_network());
-    let all = services.chain(pods.flat_map(host_ports));
-    all.filter(|exposed| !exposed.address.is_loopback()).collect()
+    services
+        .chain(pods.flat_map(host_ports))
+        .filter(|exposed| !exposed.address.is_loopback())
+        .collect()
 }
 
 /// The pod that a socket on each port belongs to.
 pub(super) fn by_sockets(objects: &Objects) -> BTreeMap<Port, String> {
-    let all = objects.pods.iter().flat_map(host_ports);
-    all.map(|exposed| (exposed.port, exposed.reason)).collect()
+    objects.pods.iter().flat_map(host_ports).map(|exposed| (exposed.port, exposed.reason)).collect()
 }
 
 fn host_ports(pod: &Pod) -> Vec<Exposed> {
@@ -62,9 +63,10 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
         }));
     };
     let entries = service.spec().ports().iter();
-    let ports = Vec::from_iter(entries.clone().filter_map(|one| port(one.port(), one.protocol())));
+    let ports: Vec<_> =
+        entries.clone().filter_map(|one| port(one.port(), one.protocol())).collect();
     let node_ports = entries.filter_map(|one| port(one.node_port(), one.protocol()));
-    add(&Vec::from_iter(node_ports), ALL, "nodePort");
+    add(&node_ports.into_iter().collect::<Vec<_>>(), ALL, "nodePort");
     for address in service.spec().external_ips().iter().flat_map(str::parse) {
         add(&ports, address, "externalIPs");
     }
@@ -76,7 +78,7 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
             ([], Ok(address)) => add(&ports, address, "LoadBalancer"),
             (served, Ok(_)) if is_own => {
                 let served = served.iter().filter_map(|one| port(one.port(), one.protocol()));
-                add(&Vec::from_iter(served), ALL, "LoadBalancer");
+                add(&served.into_iter().collect::<Vec<_>>(), ALL, "LoadBalancer");
             }
             _ => {}
         }
@@ -85,7 +87,8 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
 }
 
 pub(super) fn gateway(ingresses: &[Ingress]) -> String {
-    let names = Vec::from_iter(ingresses.iter().take(NAMED_MAX).map(|one| named(one))).join(", ");
+    let names =
+        ingresses.iter().take(NAMED_MAX).map(|one| named(one)).collect::<Vec<_>>().join(", ");
     match ingresses.len() {
         0 => "the gateway".to_owned(),
         1..=NAMED_MAX => format!("the gateway: ingress {names}"),

@@ -27,10 +27,7 @@ fn planned_in(
         cluster,
         flags: settings(flags),
         source: |to| {
-            let from = match to.starts_with("10.") {
-                true => "10.0.0.2",
-                false => "198.51.100.2",
-            };
+            let from = if to.starts_with("10.") { "10.0.0.2" } else { "198.51.100.2" };
             let (from, to) = (from.parse().ok()?, to.parse().ok()?);
             Some(Route { from, to })
         },
@@ -142,7 +139,7 @@ fn a_new_machine_prefers_a_private_link_and_encrypts_elsewhere() {
             ["--advertise", "--network", "--node-ip"].iter().any(|key| flag.starts_with(key))
         };
         assert_eq!(
-            Vec::from_iter(found.split(' ').filter(is_choice)).join(" "),
+            found.split(' ').filter(is_choice).collect::<Vec<_>>().join(" "),
             expected,
             "{name}"
         );

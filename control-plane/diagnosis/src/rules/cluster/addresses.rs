@@ -22,7 +22,7 @@ const VIRTUAL_IP_WAIT: Duration = Duration::from_secs(60);
 pub(super) fn find(state: &State, problems: &Problems, now: Millis) -> Vec<Finding> {
     let held = holders(state);
     let is_older = |object: &Object, wait| now.since(object.meta().created) >= wait;
-    let mut found = Vec::from_iter(network::is_open(state).then(open_network));
+    let mut found: Vec<_> = network::is_open(state).then(open_network).into_iter().collect();
     found.extend(unencrypted(state));
     let config = state.get(&floating::key(floating::VIRTUAL_IP));
     if let Some((config, address)) = config.zip(floating::virtual_ip(state)) {

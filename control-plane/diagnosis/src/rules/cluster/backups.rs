@@ -58,18 +58,19 @@ fn check(stored: &Stored, now: Millis) -> Option<Finding> {
     }
     let schedule = stored.schedule.as_ref().ok()?;
     let due = last.map_or(Some(stored.object.meta().created), |last| schedule.after(last))?;
-    let (allowed, detail, remedy) = match schedule.suspend {
-        true => (
+    let (allowed, detail, remedy) = if schedule.suspend {
+        (
             LATENESS.0,
             "The schedule is suspended.",
             format!("Resume it: skiff backup schedule {name} --resume"),
-        ),
-        false => (
+        )
+    } else {
+        (
             schedule.after(due)?.since(due).clamp(LATENESS.0, LATENESS.1),
             "The next one has not finished in time.",
             "Check that a backup takes less time than its interval: skiff backup schedule"
                 .to_owned(),
-        ),
+        )
     };
     if now.since(due) > allowed {
         return Some(Finding {

@@ -19,7 +19,7 @@ pub(super) fn find(state: &State) -> Vec<Finding> {
         let Some(record) = images::parse(object) else {
             return Some(damaged(object));
         };
-        let holders = Vec::from_iter(images::holders(state, &record).take(wanted));
+        let holders: Vec<_> = images::holders(state, &record).take(wanted).collect();
         let is_at_risk = holders.len() < wanted && needed.contains(&record.canonical());
         is_at_risk.then(|| too_few(object, &record, holders.first().copied()))
     };

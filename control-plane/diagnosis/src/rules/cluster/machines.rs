@@ -44,7 +44,7 @@ pub(super) fn node(
     let value = node.to_value();
     // The other conditions of a node that is not ready may be outdated.
     if !is_ready {
-        return Vec::from_iter(readiness(state, node, &value, observed, now));
+        return readiness(state, node, &value, observed, now).into_iter().collect::<Vec<_>>();
     }
     let of_disk = disk_pressure(node, &value, measured.as_ref()).or(measured);
     network(node, &value, now)
@@ -178,12 +178,13 @@ fn readiness(
 /// An agent within its restart grace period. Its pods keep running, but its gateway does not.
 fn stopped_agent(node: &Object, ready: &Condition, now: Millis) -> Finding {
     let has_gateway = super::runs_gateway(node);
-    let (severity, remedy) = match is_recent(ready, now) && !has_gateway {
-        true => (Severity::Info, "Start the agent before its restart grace period ends."),
-        false => (
+    let (severity, remedy) = if is_recent(ready, now) && !has_gateway {
+        (Severity::Info, "Start the agent before its restart grace period ends.")
+    } else {
+        (
             Severity::Warning,
             "Start the agent. If it does not start, read its log on the node: journalctl -u skiff-agent",
-        ),
+        )
     };
     let mut finding = of_condition(Cause::AgentRestarting, node, ready, remedy.to_owned());
     finding.severity = severity;

@@ -27,12 +27,12 @@ fn missing(state: &State, object: &Object, record: &Record) -> Option<Finding> {
     let current = current.filter(|one| *one.namespace == **namespace)?;
     let is_own = |one: &&Object| one.meta().labels.get(COMPOSE_PROJECT) == Some(project);
     let own = |kind| state.list(kind, Some(namespace)).filter(is_own);
-    let workloads = Vec::from_iter(WORKLOADS.into_iter().flat_map(own));
+    let workloads: Vec<_> = WORKLOADS.into_iter().flat_map(own).collect();
     let is_down = workloads.is_empty() && own(Kind::Service).next().is_none();
     if is_down || record.attempts().any(|one| !one.left.is_empty()) {
         return None;
     }
-    let mut lost = Vec::from_iter(current.services.iter().map(String::as_str));
+    let mut lost: Vec<_> = current.services.iter().map(String::as_str).collect();
     lost.retain(|name| workloads.iter().all(|one| *one.key().name != **name));
     for service in own(Kind::Service).map(Object::to_value) {
         lost.retain(|name| current.stop_mark(name) != annotation(&service, STOPPED));
@@ -50,7 +50,7 @@ fn missing(state: &State, object: &Object, record: &Record) -> Option<Finding> {
 fn examine(object: &Object, mut record: Record) -> Option<Finding> {
     let was_running = record.items.last()?.outcome == Outcome::Running;
     record.interrupt();
-    let last = record.items.last().filter(|_| was_running);
+    let last = if was_running { record.items.last() } else { None };
     let attempt = record.unfinished().or(last)?;
     let namespace = &object.key().namespace;
     let project = object.meta().labels.get(LABEL)?;

@@ -33,8 +33,7 @@ pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
 /// Whether a copy has been out of sync for longer than its rebuild may take. A rebuild that starts again and again
 /// does not reset that time.
 fn is_rebuild_late(record: &Record, now: Millis) -> bool {
-    let copies = record.copies.values();
-    let mut rebuilt = copies.filter(|copy| copy.state != CopyState::InSync);
+    let mut rebuilt = record.copies.values().filter(|copy| copy.state != CopyState::InSync);
     rebuilt.any(|copy| {
         let stale = copy.stale_since.as_deref().and_then(Millis::parse);
         now.since(stale.unwrap_or(Millis(copy.since_millis))) > replicated::work_deadline(record)

@@ -25,7 +25,7 @@ fn examine(object: &Object) -> Option<Finding> {
     let sentences = all.iter().map(|one| {
         format!("{} is {:?}, which has no effect: it {}.", one.field, one.text, one.invalid)
     });
-    let evidence = Vec::from_iter(sentences).join(" ");
+    let evidence = sentences.into_iter().collect::<Vec<_>>().join(" ");
     let remedy = format!("Correct or remove it: {}", command("edit", object.key()));
     (!all.is_empty())
         .then(|| warning(Cause::InvalidSetting, object.key().into(), &evidence, remedy))

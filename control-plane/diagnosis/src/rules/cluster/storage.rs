@@ -29,7 +29,7 @@ const FAILED: &str = "BackupFailed";
 
 pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let mut found = Vec::new();
-    let rivals = points::in_volumes(&Vec::from_iter(holds::rivals(state)));
+    let rivals = points::in_volumes(&holds::rivals(state).collect::<Vec<_>>());
     for object in state.list(Kind::PersistentVolume, None) {
         let volume = object.parse::<PersistentVolume>();
         if let Some(claim) = bound_claim(state, &volume) {
@@ -60,9 +60,10 @@ fn filling(claim: &Object, volume: &Value) -> Option<Finding> {
             format!("The volume holds {}, and its file system is {bytes}% full.", size(used))
         }
     };
-    let remedy = match measured.is_some_and(|found| found.awaits_resize) {
-        true => "Stop its pods and start them again, so that the file system grows.".into(),
-        false => format!("Raise spec.resources.requests.storage: {}", command("edit", claim.key())),
+    let remedy = if measured.is_some_and(|found| found.awaits_resize) {
+        "Stop its pods and start them again, so that the file system grows.".into()
+    } else {
+        format!("Raise spec.resources.requests.storage: {}", command("edit", claim.key()))
     };
     Some(warning(Cause::VolumeFilling, claim.key().into(), &evidence, remedy))
 }

@@ -58,7 +58,7 @@ impl Container<'_> {
         let configs = config_references(&pod.value)
             .into_iter()
             .map(|(kind, at)| pod.key_of(kind, text(&pod.value, &at)));
-        let keys = Vec::from_iter(configs.chain([source.clone()]));
+        let keys: Vec<_> = configs.chain([source.clone()]).collect();
         let created = pod.object.meta().created;
         let failed = pod.object.pod()?.ready_since.unwrap_or(created);
         let own =
@@ -69,13 +69,14 @@ impl Container<'_> {
             let at = Millis::parse(&change.time)?;
             // A pod has the template of its creation, but reads its configuration at each start.
             let precedes = |start: Millis| at <= start && start.since(at) <= BLAME_WITHIN;
-            let is_relevant = |path: &str| match key == source {
-                true => {
+            let is_relevant = |path: &str| {
+                if key == source {
                     precedes(created)
                         && own.iter().any(|field| path.contains(field))
                         && pod.working_siblings().is_empty()
+                } else {
+                    (precedes(created) || precedes(failed)) && path.starts_with("data")
                 }
-                false => (precedes(created) || precedes(failed)) && path.starts_with("data"),
             };
             let field = change.fields.iter().find(|one| is_relevant(&one.path))?.clone();
             Some((key.clone(), change, field))

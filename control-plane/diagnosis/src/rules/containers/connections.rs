@@ -23,12 +23,10 @@ impl<'a> Container<'a> {
     pub(super) fn port_conflict(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::AddressInUse)?;
         let pod = self.pod;
-        let other = match pod.value.spec().host_network() {
-            true => format!("all programs of node {}", pod.value.spec().node_name()),
-            false => format!(
-                "container {}",
-                self.others().find(|one| one.running_since().is_some())?.name
-            ),
+        let other = if pod.value.spec().host_network() {
+            format!("all programs of node {}", pod.value.spec().node_name())
+        } else {
+            format!("container {}", self.others().find(|one| one.running_since().is_some())?.name)
         };
         let problem = self.at(Cause::PortConflict, "", &format!("shares its ports with {other}"));
         Some(problem.fix(pod.advise("Make one of them listen on another port")).guessed())
@@ -57,7 +55,7 @@ impl<'a> Container<'a> {
             .filter(|word| word.parse::<Ipv4Addr>().is_ok());
         let bare =
             ips.filter(|ip| !line.contains(&format!("{ip}:"))).map(|ip| Address::logged(ip, None));
-        let quoted = Vec::from_iter(Address::all_in(line).chain(bare));
+        let quoted: Vec<_> = Address::all_in(line).chain(bare).collect();
         let has_ip = |service: &Object| {
             let mut ips = service.service().into_iter().flat_map(|view| &view.cluster_ips);
             ips.any(|ip| output.names(&ip.to_string()))
@@ -92,13 +90,12 @@ impl<'a> Container<'a> {
     pub(super) fn dependencies(&self) -> Vec<(Address, &'a Object)> {
         let environment = self.environment();
         let mut all = environment.addresses();
-        let words = Vec::from_iter(
-            environment
-                .arguments
-                .iter()
-                .flat_map(|(line, _)| line.split([' ', ';', '\n']))
-                .take(200),
-        );
+        let words: Vec<_> = environment
+            .arguments
+            .iter()
+            .flat_map(|(line, _)| line.split([' ', ';', '\n']))
+            .take(200)
+            .collect();
         let pairs = words
             .windows(2)
             .filter_map(|pair| Some(Address::logged(pair[0], Some(pair[1].parse().ok()?))));
@@ -168,8 +165,8 @@ impl<'a> Container<'a> {
     pub(super) fn through(&self, address: &Address, service: &Object) -> Option<Problem> {
         let pod = self.pod;
         let value = service.parse::<Service>();
-        if let Some(target) =
-            value.spec().external_name_opt().filter(|_| value.spec().type_() == "ExternalName")
+        if let Some(target) = value.spec().external_name_opt()
+            && value.spec().type_() == "ExternalName"
         {
             return self.alias(address, service, target);
         }
@@ -298,8 +295,7 @@ impl<'a> Container<'a> {
         let is_own = |port: u16| {
             self.pod.containers().any(|one| one.declared_ports().any(|own| own == port))
         };
-        let mut all = self.environment().addresses().into_iter();
-        all.find_map(|one| {
+        self.environment().addresses().into_iter().find_map(|one| {
             let is_local = matches!(self.destination(&one.host), Destination::Loopback);
             (is_local && !one.port.is_some_and(is_own)).then(|| self.meant_service(&one))?
         })

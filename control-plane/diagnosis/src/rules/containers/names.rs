@@ -29,15 +29,16 @@ impl<'a> Container<'a> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             let mut services =
                 [own, ""].into_iter().flat_map(|namespace| rules.list(Kind::Service, namespace));
-            return match ip == std::net::Ipv4Addr::LOCALHOST {
-                true => Destination::Loopback,
-                false => services
+            return if ip == std::net::Ipv4Addr::LOCALHOST {
+                Destination::Loopback
+            } else {
+                services
                     .find(|one| one.service().is_some_and(|view| view.cluster_ips.contains(&ip)))
-                    .map_or(Destination::Outside, Destination::Service),
+                    .map_or(Destination::Outside, Destination::Service)
             };
         }
         let host = host.to_lowercase();
-        let labels = Vec::from_iter(host.split('.').take_while(|label| *label != "svc"));
+        let labels: Vec<_> = host.split('.').take_while(|label| *label != "svc").collect();
         let is_internal = labels.len() < host.split('.').count();
         let is_namespace =
             |name: &str| name == own || rules.get(&Key::cluster(Kind::Namespace, name)).is_some();
@@ -74,8 +75,7 @@ impl<'a> Container<'a> {
     }
 
     fn has_alias(&self, host: &str) -> bool {
-        let mut aliases = self.pod.value.spec().host_aliases().iter();
-        aliases.any(|one| one.hostnames().contains(host))
+        self.pod.value.spec().host_aliases().iter().any(|one| one.hostnames().contains(host))
     }
 
     /// A problem whose summary continues "The variable X names HOST,".
@@ -108,8 +108,12 @@ impl<'a> Container<'a> {
     pub(super) fn outside(&self, address: &Address) -> Option<Problem> {
         let pod = self.pod;
         let host = &address.host;
-        let mut aliases = pod.value.spec().host_aliases().iter();
-        let alias = aliases.find(|one| *one.ip_json() == **host || one.hostnames().contains(host));
+        let alias = pod
+            .value
+            .spec()
+            .host_aliases()
+            .iter()
+            .find(|one| *one.ip_json() == **host || one.hostnames().contains(host));
         if let Some(alias) = alias {
             let summary = format!(
                 "The pod's hostAliases send {} to {}, in place of DNS.",
@@ -215,7 +219,7 @@ impl<'a> Container<'a> {
                 };
                 self.through(&forwarded, next)
             };
-            Vec::from_iter(rules.bad_alias(service.key(), target).or_else(behind))
+            rules.bad_alias(service.key(), target).or_else(behind).into_iter().collect::<Vec<_>>()
         });
         found.into_iter().next()
     }

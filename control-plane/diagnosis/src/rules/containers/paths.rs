@@ -84,7 +84,8 @@ impl Container<'_> {
             return own(pointer, &what, "Change defaultMode, or set fsGroup");
         }
         if user.name.is_none() {
-            let dropped = Vec::from_iter(self.spec.security_context().capabilities().drop().iter());
+            let dropped: Vec<_> =
+                self.spec.security_context().capabilities().drop().iter().collect();
             dropped.first()?;
             let what = format!("drops the capabilities {}", listed(dropped));
             return own(
@@ -203,15 +204,18 @@ impl Container<'_> {
 
     /// A mount whose `subPath` does not exist, or a directory that is mounted on a file.
     pub(super) fn misplaced_mount(&self) -> Option<Problem> {
-        let mounts = self.environment().mounts.iter();
-        let mut known = mounts.filter(|one| !one.sources.is_empty() && !one.is_partial);
+        let mut known = self
+            .environment()
+            .mounts
+            .iter()
+            .filter(|one| !one.sources.is_empty() && !one.is_partial);
         known.find_map(|mount| {
             let title = mount.title();
             let summary = if mount.sub_path.is_empty() {
                 mount.files.iter().find(|file| file.entry == file_name(&mount.path))?;
                 format!("The mount of {title} has no subPath, so {} would be a directory and not a file.", mount.path)
             } else {
-                mount.files.is_empty().then_some(())?;
+                if !mount.files.is_empty() { return None; }
                 format!("The subPath {} is not a file of {title}, which has: {}.", mount.sub_path, listed(&mount.omitted))
             };
             Some(self.wrong_mount(&format!("{}/subPath", mount.pointer), summary))

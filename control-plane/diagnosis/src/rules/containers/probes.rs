@@ -141,7 +141,9 @@ impl Container<'_> {
     }
 
     fn hanging_hook(&self) -> Option<Problem> {
-        self.spec.lifecycle().has_post_start().then_some(())?;
+        if !self.spec.lifecycle().has_post_start() {
+            return None;
+        }
         let is_held = self.status.state().has_waiting()
             || (self.status.started_opt() == Some(false) && !self.spec.has_startup_probe());
         let event = || self.events().find(|event| event.reason() == "Started")?.last_timestamp();
@@ -193,8 +195,8 @@ impl Container<'_> {
             None => probe.unexplained(),
         };
         // A health check's own output says more than a program without an error.
-        let own = message.filter(|_| probe.handler == "exec" && !output.has_error());
-        let own = own.map(Output::read);
+        let own =
+            message.filter(|_| probe.handler == "exec" && !output.has_error()).map(Output::read);
         let quoted = own.as_ref().unwrap_or(output);
         let cause = self
             .explain(quoted)
@@ -298,8 +300,8 @@ impl Probe<'_> {
         let pod = self.container.pod;
 
         let host_field = format!("/{}/host", self.handler);
-        if let Some(host) =
-            at(self.spec, &host_field).as_str().filter(|_| !pod.value.spec().host_network())
+        if let Some(host) = at(self.spec, &host_field).as_str()
+            && !pod.value.spec().host_network()
         {
             let what =
                 format!("connects to the host {host} as the node sees it, and not to the pod");
@@ -319,7 +321,7 @@ impl Probe<'_> {
         let pod = self.container.pod;
         let field = format!("/{}/port", self.handler);
         let written = self.spec.pointer(&field)?;
-        let declared = Vec::from_iter(self.container.declared_ports());
+        let declared: Vec<_> = self.container.declared_ports().collect();
         let wrong = |what: String, ports: &[u16]| {
             Some(
                 self.at(&field, &what, "Correct the port")

@@ -15,15 +15,22 @@ impl Container<'_> {
     pub(super) fn proxied(&self, output: &Output) -> Option<Problem> {
         let variables = &self.environment().variables;
         let find = |name: &str| variables.get(name).or(variables.get(&name.to_uppercase()));
-        let proxy = find("http_proxy").or(find("https_proxy")).filter(|_| output.has_error())?;
+        let proxy = find("http_proxy").or(find("https_proxy"))?;
+        if !output.has_error() {
+            return None;
+        }
         let own = Address::all_in(proxy.value.as_ref()?).next()?;
         let exempt = find("no_proxy").map_or(Some(""), |one| one.value.as_deref())?;
         let is_exempt = |host: &str| {
-            let mut all = exempt.split(',').map(str::trim);
-            all.any(|one| one == "*" || (!one.is_empty() && host.ends_with(one)))
+            exempt
+                .split(',')
+                .map(str::trim)
+                .any(|one| one == "*" || (!one.is_empty() && host.ends_with(one)))
         };
-        let mut used = self.dependencies().into_iter();
-        let (address, _) = used.find(|(one, _)| one.host != own.host && !is_exempt(&one.host))?;
+        let (address, _) = self
+            .dependencies()
+            .into_iter()
+            .find(|(one, _)| one.host != own.host && !is_exempt(&one.host))?;
         let what = format!(
             "sends requests for the Service {} to a proxy, because no_proxy does not cover that name",
             address.host

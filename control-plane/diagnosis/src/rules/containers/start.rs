@@ -90,13 +90,10 @@ impl Container<'_> {
     /// An image that was loaded onto the node, and is pulled all the same.
     fn needless_pull(&self) -> Option<Problem> {
         let image = self.spec.image();
-        let node = self
-            .pod
-            .object
-            .pod()?
-            .node
-            .clone()
-            .filter(|_| self.spec.image_pull_policy() == "Always")?;
+        let node = self.pod.object.pod()?.node.clone()?;
+        if self.spec.image_pull_policy() != "Always" {
+            return None;
+        }
         let Answer::Image(true) = self.pod.rules.ask(Inquiry::Image(node, image.to_owned()))?
         else {
             return None;
@@ -118,8 +115,8 @@ impl Container<'_> {
             .image()
             .split_once('/')
             .map(|(first, _)| first)
-            .filter(|first| first.contains(['.', ':']));
-        let registry = registry.unwrap_or("docker.io");
+            .filter(|first| first.contains(['.', ':']))
+            .unwrap_or("docker.io");
         each(&pod.value, "/spec/imagePullSecrets").find_map(|item| {
             let pointer = item + "/name";
             let key = pod.key_of(Kind::Secret, text(&pod.value, &pointer));
@@ -133,7 +130,7 @@ impl Container<'_> {
                 .ok()?;
             pod.rules.note_secret_read();
             let config: Value = serde_json::from_slice(&config).unwrap_or_default();
-            let hosts = Vec::from_iter(entries(&config, "/auths").map(|(host, _)| host));
+            let hosts: Vec<_> = entries(&config, "/auths").map(|(host, _)| host).collect();
             let why = match secret.type_() {
                 "kubernetes.io/dockerconfigjson"
                     if hosts.iter().any(|host| host.contains(registry)) =>
@@ -267,7 +264,10 @@ impl Container<'_> {
             {
                 return Some(own("has Windows line endings (CRLF)", "Give it LF line endings"));
             }
-            let (pointer, mode) = self.mode_of(mount).filter(|_| is_program)?;
+            let (pointer, mode) = self.mode_of(mount)?;
+            if !is_program {
+                return None;
+            }
             if mode & 0o111 != 0 || file.has_own_mode {
                 return (!script.starts_with("#!"))
                     .then(|| own("does not begin with a #! line", "Add one"));
@@ -316,7 +316,7 @@ impl Container<'_> {
     /// A command that needs a shell and has none, or gives its shell only the first word.
     pub(super) fn shell_mistake(&self) -> Option<Problem> {
         let words = &self.environment().arguments;
-        let plain = Vec::from_iter(words.iter().map(|(word, _)| word.as_str()));
+        let plain: Vec<_> = words.iter().map(|(word, _)| word.as_str()).collect();
         let (what, advice) = match &plain[..] {
             [shell, "-c", script, _, ..] if shell.ends_with("sh") && !script.contains('$') => (
                 "passes several items after sh -c, of which the shell runs only the first",

@@ -51,8 +51,13 @@ impl Container<'_> {
 
     /// Says what else defines the variable that a value comes from.
     pub(super) fn overridden(&self, origin: &Origin) -> Option<String> {
-        let mut all = self.environment().variables.values();
-        let other = all.find(|one| one.origin == *origin)?.overrides.as_ref()?;
+        let other = self
+            .environment()
+            .variables
+            .values()
+            .find(|one| one.origin == *origin)?
+            .overrides
+            .as_ref()?;
         Some(format!("It overrides another value in {}.", place_of(other)))
     }
 
@@ -145,8 +150,11 @@ impl Container<'_> {
         let is_quoted = |value: &str| {
             ['\'', '"'].iter().any(|mark| output.names(&format!("{mark}{value}{mark}")))
         };
-        let mut all = self.environment().variables.values();
-        let variable = all.find(|one| one.value.as_deref().is_some_and(is_quoted))?;
+        let variable = self
+            .environment()
+            .variables
+            .values()
+            .find(|one| one.value.as_deref().is_some_and(is_quoted))?;
         Some(self.about_variable(
             Cause::BadVariable,
             variable,
@@ -158,8 +166,7 @@ impl Container<'_> {
     /// A variable such as `DB_PORT=tcp://10.0.0.1:80`, which the Service `db` adds to every container.
     fn service_link(&self, output: &Output) -> Option<Problem> {
         let environment = self.environment();
-        let mut all = environment.started_with.as_ref()?.env.iter();
-        let (name, _) = all.find(|(name, value)| {
+        let (name, _) = environment.started_with.as_ref()?.env.iter().find(|(name, value)| {
             name.ends_with("_PORT")
                 && value.starts_with("tcp://")
                 && output.names(value)
@@ -175,8 +182,8 @@ impl Container<'_> {
     /// Relates a refused login to the passwords of both sides.
     pub(super) fn rejected_login(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::Login)?;
-        let servers =
-            Vec::from_iter(self.servers().into_iter().map(|one| self.pod.rules.open(one)));
+        let servers: Vec<_> =
+            self.servers().into_iter().map(|one| self.pod.rules.open(one)).collect();
         let stale_server = || {
             servers.iter().find_map(|pod| {
                 Some(pod.containers().find_map(|one| one.stale())?.below(pod.object.key()))
@@ -195,7 +202,7 @@ impl Container<'_> {
         let (variable, own) = all.find_map(|one| Some((one, password(one)?)))?;
         servers.iter().find_map(|server| {
             let container = server.containers().find(|one| !one.is_init)?;
-            let theirs = Vec::from_iter(container.environment().variables.values().filter_map(password));
+            let theirs: Vec<_> = container.environment().variables.values().filter_map(password).collect();
             let pod = server.name();
             let (what, advice) = if theirs.contains(&own) {
                 let what = format!("has the same password as pod {pod}, but a database keeps the one with which its volume was first set up");

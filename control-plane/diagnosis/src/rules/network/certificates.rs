@@ -43,14 +43,15 @@ impl Classifier<'_> {
         if self.purpose == Purpose::Forecast && is_issued(value) {
             return Vec::new();
         }
-        let served = Vec::from_iter(value.spec().rules().iter().filter_map(|rule| rule.host_opt()));
+        let served: Vec<_> =
+            value.spec().rules().iter().filter_map(|rule| rule.host_opt()).collect();
         let mut found = Vec::new();
         for entry in each(value, "/spec/tls") {
             let Some(name) = at(value, &entry)["secretName"].as_str() else {
                 continue;
             };
             let key = Key::new(Kind::Secret, &ingress.key().namespace, name);
-            let listed = Vec::from_iter(texts(at(value, &entry), "/hosts"));
+            let listed: Vec<_> = texts(at(value, &entry), "/hosts").collect();
             let mut hosts = served.clone();
             hosts.retain(|host| {
                 listed.iter().any(|name| covers(name, host))

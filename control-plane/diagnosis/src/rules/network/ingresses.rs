@@ -90,9 +90,10 @@ impl Classifier<'_> {
     fn wrong_class(&self, ingress: &Object, value: &Ingress, why: &Elsewhere<'_>) -> Problem {
         let key = ingress.key();
         let named = ingress_class::named(value);
-        let pointer = match !value.spec().has_ingress_class_name() && named.is_some() {
-            true => format!("/metadata/annotations/{}", escaped(gateway::OLD_CLASS)),
-            false => "/spec/ingressClassName".to_owned(),
+        let pointer = if !value.spec().has_ingress_class_name() && named.is_some() {
+            format!("/metadata/annotations/{}", escaped(gateway::OLD_CLASS))
+        } else {
+            "/spec/ingressClassName".to_owned()
         };
         let summary = format!(
             "No controller serves the class of this Ingress: {}.",
@@ -220,11 +221,10 @@ impl Classifier<'_> {
             return None;
         };
         review.warnings.first()?;
-        let summary = match review.is_refused {
-            true => {
-                "The gateway refuses this Ingress, because it cannot honour a setting that may restrict access."
-            }
-            false => "The gateway ignores a part of this Ingress.",
+        let summary = if review.is_refused {
+            "The gateway refuses this Ingress, because it cannot honour a setting that may restrict access."
+        } else {
+            "The gateway ignores a part of this Ingress."
         };
         let problem =
             Problem::new(Cause::NotHonoured, ingress.key(), "metadata.annotations", summary)
@@ -301,11 +301,12 @@ fn port_index(ports: &[ServicePort], wanted: &ServiceBackendPort) -> Option<usiz
 
 fn failing_route(key: &Key, value: &Value) -> Finding {
     let hosts = listed(
-        BTreeSet::from_iter(
-            routes(value).map(|(_, (host, ..))| host).filter(|host| !host.is_empty()),
-        )
-        .into_iter()
-        .chain(text(value, "/spec/rules/0/host").is_empty().then_some("any host")),
+        routes(value)
+            .map(|(_, (host, ..))| host)
+            .filter(|host| !host.is_empty())
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .chain(text(value, "/spec/rules/0/host").is_empty().then_some("any host")),
     );
     outage(Cause::RouteFailing, key, &format!("Requests for {hosts} fail."), None)
 }

@@ -122,7 +122,7 @@ impl Classifier<'_> {
             .iter()
             .flat_map(|known| self.sources_of(known))
             .map(|ip| json!({"ipBlock": {"cidr": IpNet::from(ip).to_string()}}));
-        let needed = self.viewer.is_admin().then(|| Value::from_iter(blocks));
+        let needed = self.viewer.is_admin().then(|| blocks.into_iter().collect::<Value>());
         let node = find_node(self.state, pod.pod()?.node.as_ref()?)?;
         let own = node.node()?.address;
         // A node always reaches its own pods.
@@ -311,7 +311,7 @@ impl Classifier<'_> {
             self.checked(format!("NetworkPolicy {names} allows {}.", connection.description));
             return None;
         }
-        let for_peer = Vec::from_iter(other_ports.into_iter().filter(has_peer));
+        let for_peer: Vec<_> = other_ports.into_iter().filter(has_peer).collect();
         let why = closest_rules(direction, &for_port, &for_peer, peer);
         let key = policy.key();
         let ports = json!([{"port": connection.port, "protocol": connection.protocol}]);
@@ -330,15 +330,15 @@ impl Classifier<'_> {
 
     /// The policies of one type that select a pod, with their specs.
     fn applying(&self, kind: &str, subject: &Object) -> Vec<(&Object, Value)> {
-        let all = self
-            .list(Kind::NetworkPolicy, &subject.key().namespace)
+        self.list(Kind::NetworkPolicy, &subject.key().namespace)
             .into_iter()
-            .map(|one| (one, one.parse_spec::<NetworkPolicySpec>().0));
-        Vec::from_iter(all.filter(|(_, spec)| {
-            let spec = NetworkPolicySpec::of(spec);
-            spec.policy_types().contains(kind)
-                && selects(spec.pod_selector(), &subject.meta().labels)
-        }))
+            .map(|one| (one, one.parse_spec::<NetworkPolicySpec>().0))
+            .filter(|(_, spec)| {
+                let spec = NetworkPolicySpec::of(spec);
+                spec.policy_types().contains(kind)
+                    && selects(spec.pod_selector(), &subject.meta().labels)
+            })
+            .collect()
     }
 }
 
@@ -349,8 +349,8 @@ fn closest_rules(
     for_peer: &[&Value],
     peer: &Peer<'_>,
 ) -> String {
-    let ports =
-        Vec::from_iter(for_peer.iter().flat_map(|rule| NetworkPolicyRule::of(rule).ports()));
+    let ports: Vec<_> =
+        for_peer.iter().flat_map(|rule| NetworkPolicyRule::of(rule).ports()).collect();
     if !for_port.is_empty() {
         format!(
             "For that port it allows only: {}. {}",

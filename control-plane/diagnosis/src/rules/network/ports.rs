@@ -43,7 +43,7 @@ pub(in crate::rules) fn container_port(pod: &Object, port: &Value) -> Option<u16
 pub(in crate::rules) fn open_ports(test: &PortTest) -> Vec<u16> {
     let reachable =
         test.listening.iter().filter(|socket| !socket.ip().to_canonical().is_loopback());
-    Vec::from_iter(BTreeSet::from_iter(reachable.map(std::net::SocketAddr::port)))
+    reachable.map(std::net::SocketAddr::port).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// One port of a Service.
@@ -127,10 +127,11 @@ impl Port<'_> {
 
     fn check(&self, pods: &[&Object], client: &Client<'_>) -> Option<Problem> {
         let protocol = self.spec().protocol();
-        let targets = pods
+        let targets: Vec<_> = pods
             .iter()
-            .filter_map(|pod| Some((*pod, container_port(pod, self.spec().target_port())?)));
-        let targets = Vec::from_iter(targets.take(TESTED_MAX));
+            .filter_map(|pod| Some((*pod, container_port(pod, self.spec().target_port())?)))
+            .take(TESTED_MAX)
+            .collect();
         if targets.is_empty() {
             return self.unknown_name(pods.first()?);
         }
@@ -176,7 +177,7 @@ impl Port<'_> {
         let named = &pod.pod()?.named_ports;
         let target = text(self.spec(), "/targetPort");
         let names = named.iter().map(|(name, ..)| &**name);
-        let right = only(names.clone()).filter(|_| self.is_needed);
+        let right = if self.is_needed { only(names.clone()) } else { None };
         let meant = intended(target, names).map(|name| format!("The port {name} is meant."));
         let summary = format!("The pods are ready, but have no port named {target:?}.");
         let problem = self
@@ -289,13 +290,13 @@ impl Port<'_> {
 
     fn wrong_target(&self, trial: &Trial<'_>) -> Problem {
         let mut unused = open_ports(&trial.test);
-        let targets = Vec::from_iter(
-            self.value
-                .spec()
-                .ports()
-                .iter()
-                .filter_map(|one| container_port(trial.pod, one.target_port())),
-        );
+        let targets: Vec<_> = self
+            .value
+            .spec()
+            .ports()
+            .iter()
+            .filter_map(|one| container_port(trial.pod, one.target_port()))
+            .collect();
         unused.retain(|port| !targets.contains(port) && self.spec().protocol() == "TCP");
         let right = only(&unused).filter(|_| self.rules.sees_sockets(trial.pod));
         let via = self

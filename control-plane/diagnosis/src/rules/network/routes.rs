@@ -18,8 +18,7 @@ pub(super) fn is_tunnelled(nodes: [&Value; 2]) -> Option<bool> {
     let [first, second] = nodes.map(|node| {
         let node = Node::of(node);
         let range: IpNet = node.spec().pod_cidr().parse().ok()?;
-        let mut addresses = node.status().addresses().iter();
-        let direct = addresses.find(|entry| entry.type_() == DIRECT)?;
+        let direct = node.status().addresses().iter().find(|entry| entry.type_() == DIRECT)?;
         Some((range, direct.address()))
     });
     let (lower, _) = first?.min(second?);

@@ -149,12 +149,11 @@ impl<'a> Classifier<'a> {
             .iter()
             .map(|run| &run.first)
             .filter(|pod| owners::parent(self.state, pod).is_none());
-        let all = Vec::from_iter(
-            templates
-                .iter()
-                .map(|one| (&one.workload, &one.labels))
-                .chain(bare.map(|pod| (pod, &pod.meta().labels))),
-        );
+        let all: Vec<_> = templates
+            .iter()
+            .map(|one| (&one.workload, &one.labels))
+            .chain(bare.map(|pod| (pod, &pod.meta().labels)))
+            .collect();
         let near = only(all.iter().filter(|(_, labels)| is_slip(&selector, labels)));
         let shared = |labels: &Labels| {
             selector.iter().filter(|(name, value)| labels.get(name) == Some(value)).count()

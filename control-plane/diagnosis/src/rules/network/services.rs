@@ -89,7 +89,7 @@ impl Classifier<'_> {
             .service()
             .filter(|view| !view.selector.is_empty() && value.spec().type_() != "ExternalName")
         else {
-            return Vec::from_iter(self.without_selector(service, &value));
+            return self.without_selector(service, &value).into_iter().collect::<Vec<_>>();
         };
         if !self.viewer.may_list(Kind::Pod, &key.namespace) {
             self.unchecked(format!("the pods of Service {}, which you may not list", key.name));
@@ -101,7 +101,7 @@ impl Classifier<'_> {
         let serves = |pod: &&Object| {
             pod.pod().is_some_and(|view| view.ready || (view.ip.is_some() && has_unready))
         };
-        let ready = Vec::from_iter(selected.iter().copied().filter(serves));
+        let ready: Vec<_> = selected.iter().copied().filter(serves).collect();
         let labels = pairs(&view.selector);
         if !ready.is_empty() {
             self.checked(format!(
@@ -130,9 +130,10 @@ impl Classifier<'_> {
         let key = service.key();
         let labels = pairs(selector);
         let since = selected.iter().filter_map(|pod| pod.pod()?.ready_since).max();
-        let mut found = match selected.is_empty() {
-            true => self.selects_nothing(service, selector),
-            false => self.sample(selected.iter().copied()),
+        let mut found = if selected.is_empty() {
+            self.selects_nothing(service, selector)
+        } else {
+            self.sample(selected.iter().copied())
         };
         if found.is_empty() && !selected.is_empty() && !self.came_through(Kind::Pod) {
             found.push(
@@ -227,15 +228,14 @@ impl Classifier<'_> {
     /// Compares the names of a Service's ports with those in its Endpoints or EndpointSlice.
     fn listed_ports(&self, key: &Key, value: &Service, source: &Object) -> Option<Problem> {
         let content = self.get(source.key())?.to_value();
-        let theirs = Vec::from_iter(
-            Endpoints::of(&content)
-                .subsets()
-                .iter()
-                .flat_map(|one| one.ports())
-                .chain(EndpointSlice::of(&content).ports())
-                .map(|one| one.name()),
-        );
-        let own = Vec::from_iter(value.spec().ports().iter().map(|one| one.name()));
+        let theirs: Vec<_> = Endpoints::of(&content)
+            .subsets()
+            .iter()
+            .flat_map(|one| one.ports())
+            .chain(EndpointSlice::of(&content).ports())
+            .map(|one| one.name())
+            .collect();
+        let own: Vec<_> = value.spec().ports().iter().map(|one| one.name()).collect();
         if own.is_empty() || own.iter().any(|name| theirs.contains(name)) {
             let addresses = listed(
                 EndpointSlice::of(&content)
@@ -270,7 +270,7 @@ impl Classifier<'_> {
     /// An `externalName` that cannot resolve.
     pub(in crate::rules) fn bad_alias(&self, key: &Key, target: &str) -> Option<Problem> {
         let find = |name: &str, namespace: &str| Key::new(Kind::Service, namespace, name);
-        let why = match Vec::from_iter(target.trim_end_matches('.').split('.'))[..] {
+        let why = match target.trim_end_matches('.').split('.').collect::<Vec<_>>()[..] {
             _ if target.parse::<IpAddr>().is_ok() && self.came_through(Kind::Pod) => {
                 "is an IP address, but is looked up as a DNS name"
             }
@@ -358,7 +358,10 @@ pub(super) fn not_local(
     client: &Object,
 ) -> Option<Problem> {
     const FIELD: &str = "/spec/internalTrafficPolicy";
-    let node = client.pod()?.node.as_ref().filter(|_| text(value, FIELD) == "Local")?;
+    let node = client.pod()?.node.as_ref()?;
+    if text(value, FIELD) != "Local" {
+        return None;
+    }
     let key = service.key();
     let summary = format!(
         "Service {} has internalTrafficPolicy Local, and no pod on the client's node {node}.",

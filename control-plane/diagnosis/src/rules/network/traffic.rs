@@ -52,10 +52,14 @@ const fn guess(fault: RouteFault) -> Option<&'static str> {
 impl Classifier<'_> {
     /// Adds the gateways' counts to the known failures of an Ingress, or explains the counts if there are none.
     pub(super) fn with_traffic(&self, ingress: &Key, known: Vec<Problem>) -> Vec<Problem> {
-        let all = self.observed.route_failures.iter().filter(|_| self.purpose != Purpose::Forecast);
-        let own = all.filter(|(_, one)| {
-            *one.namespace == *ingress.namespace && *one.ingress == *ingress.name
-        });
+        let own = self
+            .observed
+            .route_failures
+            .iter()
+            .filter(|_| self.purpose != Purpose::Forecast)
+            .filter(|(_, one)| {
+                *one.namespace == *ingress.namespace && *one.ingress == *ingress.name
+            });
         let failing = own.clone().filter(|(_, one)| is_failing(one));
         let Some((gateway, record)) = failing.max_by_key(|(_, one)| one.failures) else {
             own.for_each(|(_, one)| self.note_not_found(ingress, one));

@@ -37,7 +37,9 @@ impl Pod<'_> {
         }
         let verdicts = self.verdicts();
         let Some(closest) = verdicts.first().and_then(|one| one.unfit.first()) else {
-            if let Some(problem) = self.behind_gang().filter(|_| !message.is_empty()) {
+            if let Some(problem) = self.behind_gang()
+                && !message.is_empty()
+            {
                 return vec![problem.seen(message)];
             }
             let is_early =
@@ -78,9 +80,10 @@ impl Pod<'_> {
         }
         let mut groups = rules.state.list(Kind::PodGroup, None);
         let first = groups.find(|group| queue::place(&group.to_value()) == Some(1))?;
-        let gang = match rules.viewer.may_get(first.key()) {
-            true => format!("the gang {}/{}", first.key().namespace, first.key().name),
-            false => "a gang".to_owned(),
+        let gang = if rules.viewer.may_get(first.key()) {
+            format!("the gang {}/{}", first.key().namespace, first.key().name)
+        } else {
+            "a gang".to_owned()
         };
         let summary = format!("The free room is reserved for {gang}, which has waited longer.");
         let problem = Problem::new(Cause::JobQueued, self.source.key(), "", summary);
@@ -156,7 +159,7 @@ impl Pod<'_> {
                 .taints()
                 .iter()
                 .filter(|taint| !taint.key().starts_with("node.kubernetes.io/"));
-            let spec = json!({"taints": Vec::from_iter(own)});
+            let spec = json!({"taints": own.into_iter().collect::<Vec<_>>()});
             let edited = node.edit::<Node>();
             edited.set_spec(spec);
             edited.status_mut().set_conditions(json!([{"type": "Ready", "status": "True"}]));

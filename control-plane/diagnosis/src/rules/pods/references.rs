@@ -54,8 +54,8 @@ impl Pod<'_> {
             return self.dangling(cause, object, pointer).seen_all(hint);
         };
         let content = self.rules.get(object).map(skiff_api::Object::parse::<Secret>);
-        let keys =
-            Vec::from_iter(content.iter().flat_map(|one| one.data().entries()).map(|(key, _)| key));
+        let keys: Vec<_> =
+            content.iter().flat_map(|one| one.data().entries()).map(|(key, _)| key).collect();
         let summary = format!("{} {} has no key {entry}.", object.kind.info().name, object.name);
         self.at(Cause::KeyMissing, pointer, summary)
             .seen_all(content.is_some().then(|| format!("Its keys: {}.", listed(&keys))))

@@ -175,7 +175,10 @@ impl Pod<'_> {
         const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
         let rule = self.written(pointer);
         // Replicas that share a claim must not be put side by side.
-        let required = rule[REQUIRED].as_array().filter(|_| self.ties().is_empty())?;
+        let required = rule[REQUIRED].as_array()?;
+        if !self.ties().is_empty() {
+            return None;
+        }
         let mut terms = items(&rule[PREFERRED], "").to_vec();
         terms.extend(required.iter().map(|term| json!({"weight": 100, "podAffinityTerm": term})));
         let edit =
@@ -215,7 +218,7 @@ impl Pod<'_> {
         const SELECTOR: &str = "/spec/nodeSelector";
         let selector = self.value.pointer(SELECTOR).filter(|one| **one != json!({}))?;
         let nodes = self.rules.list(Kind::Node, "");
-        let labels = BTreeSet::from_iter(nodes.iter().flat_map(|node| node.meta().labels.iter()));
+        let labels: BTreeSet<_> = nodes.iter().flat_map(|node| node.meta().labels.iter()).collect();
         let mut wanted = entries(selector, "").map(|(key, value)| (key, text(value, "")));
         let own = |summary: String| {
             self.at(Cause::NoMatchingNode, SELECTOR, summary)
@@ -231,7 +234,7 @@ impl Pod<'_> {
                 .seen(format!("The affinity: {affinity}")),
             });
         };
-        let near = Vec::from_iter(labels.iter().filter(|(other, _)| resembles(key, other)));
+        let near: Vec<_> = labels.iter().filter(|(other, _)| resembles(key, other)).collect();
         let is_meant = |(other, text): &&&(&str, &str)| {
             *text == value || (*other == key && intended(value, [*text]).is_some())
         };

@@ -163,17 +163,16 @@ impl Classifier<'_> {
 
     /// Examines the newest run, and the newest failed one unless a later run has succeeded.
     pub(super) fn cron_job(&self, object: &Object, value: &CronJob) -> Vec<Problem> {
-        let mut jobs = Vec::from_iter(
-            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::Job),
-        );
+        let mut jobs: Vec<_> =
+            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::Job).collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.meta().created));
         let succeeded = value.status().last_successful_time();
         let failed_at =
             |job: &Object| holds(&job.to_value(), "Failed", "True")?.last_transition_time();
         let newest = jobs.first().filter(|job| failed_at(job).is_none());
         let failed = jobs.iter().find(|job| failed_at(job).is_some_and(|at| Some(at) >= succeeded));
-        let mut found =
-            Vec::from_iter(failed.into_iter().chain(newest).flat_map(|job| self.follow(job)));
+        let mut found: Vec<_> =
+            failed.into_iter().chain(newest).flat_map(|job| self.follow(job)).collect();
         found.extend(self.uncreated(object, value));
         if !found.iter().any(Problem::is_alarming) {
             found.extend(self.missed_run(object, value));
@@ -198,8 +197,8 @@ impl Classifier<'_> {
         };
         self.checked(format!("Its next run is due at {next}."));
         let missed = schedule.around(last, self.now.before(PATIENCE)).0?;
-        if let Some(active) =
-            value.status().active().first().filter(|_| spec.concurrency_policy() == "Forbid")
+        if let Some(active) = value.status().active().first()
+            && spec.concurrency_policy() == "Forbid"
         {
             let summary = format!(
                 "Job {} has been running for {}, and concurrencyPolicy Forbid skips all runs until it ends.",

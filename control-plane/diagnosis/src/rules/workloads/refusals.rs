@@ -128,8 +128,8 @@ impl Pod<'_> {
         let workload = self.source.parse::<Workload>();
         let obstacle = format!("ResourceQuota {} has no room for it in {resource}", quota.name);
         let is_surge = workload.status().replicas() >= workload.spec().replicas();
-        if let Some(problem) =
-            blocked_surge(self.source, Cause::QuotaExceeded, &obstacle).filter(|_| is_surge)
+        if let Some(problem) = blocked_surge(self.source, Cause::QuotaExceeded, &obstacle)
+            && is_surge
         {
             return problem.involving(quota).below(quota);
         }

@@ -114,8 +114,9 @@ fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
 fn taken_over(live: Option<&Value>, request: &Apply<'_>) -> Fields {
     let (scope, of) = (&request.scope, request.scope.schema());
     let last = live.and_then(last_applied);
-    let last = last.filter(|_| request.manager == KUBECTL);
-    let last = last.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    let last = last
+        .filter(|_| request.manager == KUBECTL)
+        .and_then(|text| serde_json::from_str::<Value>(text).ok());
     let Some(last) = last else {
         return Fields::default();
     };
@@ -192,11 +193,13 @@ fn refuse_conflicts(
         }
         many => {
             let count: usize = many.iter().map(|(_, fields)| fields.len()).sum();
-            let lists = many.iter().map(|(manager, fields)| {
-                let with = describe(manager);
-                format!("conflicts with {with}:\n- {}", fields.join("\n- "))
-            });
-            let lists: Vec<String> = lists.collect();
+            let lists: Vec<String> = many
+                .iter()
+                .map(|(manager, fields)| {
+                    let with = describe(manager);
+                    format!("conflicts with {with}:\n- {}", fields.join("\n- "))
+                })
+                .collect();
             format!("Apply failed with {count} conflicts: {}", lists.join("\n"))
         }
     };

@@ -139,10 +139,12 @@ pub(super) fn assign(entries: &mut Vec<Entry>, manager: Manager, fields: Fields,
 /// Merges the oldest `Update` entries until at most [`UPDATES_MAX`] remain.
 pub(super) fn cap(entries: &mut Vec<Entry>) {
     loop {
-        let updates = entries.iter().enumerate();
-        let updates = updates.filter(|(_, entry)| entry.manager.operation == Operation::Update);
-        let mut updates: Vec<(&str, usize)> =
-            updates.map(|(index, entry)| (entry.time.as_str(), index)).collect();
+        let mut updates: Vec<(&str, usize)> = entries
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.manager.operation == Operation::Update)
+            .map(|(index, entry)| (entry.time.as_str(), index))
+            .collect();
         if updates.len() <= UPDATES_MAX {
             return;
         }

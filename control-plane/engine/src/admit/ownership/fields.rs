@@ -107,8 +107,7 @@ impl Fields {
 
     /// The subtree under the field `name`.
     pub(super) fn field_mut(&mut self, name: &str) -> Option<&mut Self> {
-        let mut steps = self.steps.iter_mut();
-        let (_, fields) = steps.find(|(step, _)| step.name() == Some(name))?;
+        let (_, fields) = self.steps.iter_mut().find(|(step, _)| step.name() == Some(name))?;
         Some(fields)
     }
 
@@ -170,8 +169,7 @@ impl Fields {
             return Err(Malformed);
         };
         let is_member = steps.contains_key(SELF);
-        let parts = steps.iter().filter(|(text, _)| *text != SELF);
-        let parts = parts.filter_map(|(text, value)| {
+        let parts = steps.iter().filter(|(text, _)| *text != SELF).filter_map(|(text, value)| {
             let step = PathElement::parse(text).transpose()?;
             Some(step.and_then(|step| {
                 let mut inner = Self::read(value)?;

@@ -70,7 +70,7 @@ fn replaced(old: &Value, config: &Value, of: Type<'_>) -> Option<String> {
             || old.as_object().is_some_and(|fields| !fields.is_empty());
         return (has_content && old != config).then(String::new);
     };
-    let existing = BTreeMap::from_iter(existing.iter().map(|part| (&part.step, part.value)));
+    let existing: BTreeMap<_, _> = existing.iter().map(|part| (&part.step, part.value)).collect();
     claims.iter().find_map(|part| {
         let below = replaced(existing.get(&part.step)?, part.value, part.of)?;
         Some(format!("{}{below}", part.step))
@@ -89,9 +89,8 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
     let Node::List(item, kind) = of.node() else {
         return old;
     };
-    let indexes = claims.iter().enumerate();
     let indexes: BTreeMap<&PathElement, usize> =
-        indexes.map(|(index, part)| (&part.step, index)).collect();
+        claims.iter().enumerate().map(|(index, part)| (&part.step, index)).collect();
     let mut claimed = BTreeMap::new();
     let sort = |value: Value| {
         let step = item_step(&value, of.at(*item), kind);

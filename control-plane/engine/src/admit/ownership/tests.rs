@@ -331,8 +331,8 @@ fn the_oldest_update_entries_are_merged() {
 type Variables = BTreeMap<String, String>;
 
 fn environment(variables: &Variables) -> Value {
-    let env = variables.iter().map(|(name, value)| json!({"name": name, "value": value}));
-    let env: Vec<Value> = env.collect();
+    let env: Vec<Value> =
+        variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
     containers(json!([{"name": "web", "env": env}]))
 }
 

@@ -176,8 +176,8 @@ fn added(part: Part<'_, '_>) -> (PathElement, Fields) {
 /// with its path.
 pub(super) fn ambiguity(value: &Value, of: Type<'_>) -> Option<String> {
     if let Some(parts) = parts(value, of) {
-        let mut inner = parts.iter();
-        return inner
+        return parts
+            .iter()
             .find_map(|part| Some(format!("{}{}", part.step, ambiguity(part.value, part.of)?)));
     }
     let (Value::Array(items), Node::List(item, kind)) = (value, of.node()) else {

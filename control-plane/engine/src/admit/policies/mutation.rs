@@ -70,8 +70,8 @@ impl Attempt<'_> {
         earlier: Option<&Reinvocation>,
     ) -> Result<Reinvocation, Status> {
         let attempt = self.named(new);
-        let mut all =
-            Vec::from_iter(matching::bound(&attempt, state).filter(|one| one.is_mutating));
+        let mut all: Vec<_> =
+            matching::bound(&attempt, state).filter(|one| one.is_mutating).collect();
         if all.is_empty() || !new.is_object() {
             return Ok(Reinvocation::default());
         }

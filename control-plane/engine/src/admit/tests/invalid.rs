@@ -422,7 +422,6 @@ fn workloads_are_validated() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn boundary_values_are_admitted() {
     let cases = [
         (

@@ -60,8 +60,11 @@ fn the_deprecated_service_account_field_also_needs_an_account() {
 fn volumes(pod: &Object) -> [String; 2] {
     let pod = pod.to_value();
     ["/spec/volumes", "/spec/containers/0/volumeMounts"].map(|list| {
-        let names = skiff_api::json::items(&pod, list).iter();
-        Vec::from_iter(names.map(|item| text_field(item, "name"))).join(" ")
+        skiff_api::json::items(&pod, list)
+            .iter()
+            .map(|item| text_field(item, "name"))
+            .collect::<Vec<_>>()
+            .join(" ")
     })
 }
 

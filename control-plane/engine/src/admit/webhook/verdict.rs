@@ -50,8 +50,10 @@ impl Verdict {
                 serde_json::from_slice(&patch).map_err(|err| format!("response.patch: {err}"))?
             }
         };
-        let warnings = items(response, "/warnings").iter().filter_map(Value::as_str);
-        let warnings = warnings.map(|one| one.chars().take(WARNING_LETTERS_MAX).collect());
+        let warnings = items(response, "/warnings")
+            .iter()
+            .filter_map(Value::as_str)
+            .map(|one| one.chars().take(WARNING_LETTERS_MAX).collect());
         Ok(Self {
             denial: (!flag(response, "/allowed"))
                 .then(|| denial(&from.hook.name, at(response, "/status"))),

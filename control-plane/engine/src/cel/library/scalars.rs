@@ -88,16 +88,18 @@ pub(super) fn versions<'a>(name: &str, args: &[Val<'a>], budget: &Budget) -> Res
 
 /// Rewrites `v01.2` as `1.2.0`.
 fn normalize(text: &str) -> String {
-    let parts = text.strip_prefix('v').unwrap_or(text).splitn(3, '.').chain(["0", "0"]).take(3);
-    let parts = parts.map(|mut part| {
-        while let Some(rest) = part
-            .strip_prefix('0')
-            .filter(|rest| rest.starts_with(|next: char| next.is_ascii_digit()))
-        {
-            part = rest;
-        }
-        part
-    });
+    let parts =
+        text.strip_prefix('v').unwrap_or(text).splitn(3, '.').chain(["0", "0"]).take(3).map(
+            |mut part| {
+                while let Some(rest) = part
+                    .strip_prefix('0')
+                    .filter(|rest| rest.starts_with(|next: char| next.is_ascii_digit()))
+                {
+                    part = rest;
+                }
+                part
+            },
+        );
     parts.collect::<Vec<_>>().join(".")
 }
 

@@ -93,8 +93,10 @@ fn index<'a>(text: &str, offset: Option<usize>) -> Val<'a> {
 
 fn split<'a>(text: &str, separator: &str, most: usize, budget: &Budget) -> Result<Val<'a>> {
     // An empty separator splits between characters; Rust also matches it at both ends.
-    let parts = text.splitn(most.saturating_add(separator.is_empty().into()), separator);
-    let parts = parts.filter(|part| !separator.is_empty() || !part.is_empty()).take(most);
+    let parts = text
+        .splitn(most.saturating_add(separator.is_empty().into()), separator)
+        .filter(|part| !separator.is_empty() || !part.is_empty())
+        .take(most);
     Val::list(parts.map(|part| budget.items(1).map(|()| Val::text(part))), budget)
 }
 

@@ -55,7 +55,7 @@ fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
         let is_own = subject.kind == "ServiceAccount" && *namespace == *key.namespace;
         is_own || (source.role_ref == copy.role_ref && source.subjects.contains(subject))
     };
-    let subjects = Vec::from_iter(copy.subjects.iter().filter(stays));
+    let subjects: Vec<_> = copy.subjects.iter().filter(stays).collect();
     if subjects.len() < copy.subjects.len() {
         result.change(Draft::of(object).with("subjects", json!(subjects)));
     }
@@ -75,7 +75,7 @@ mod tests {
         json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
             "metadata": {"name": "team", "namespace": namespace, "labels": labels},
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
-            "subjects": Vec::from_iter(users.chain([own]))})
+            "subjects": users.chain([own]).collect::<Vec<_>>()})
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod tests {
             let copy = world.put(binding("pr", labels, "edit", &["ann", "bob"]));
             world.settle();
             let left = Binding::of(world.state.get(copy.key()).unwrap()).subjects;
-            let left = Vec::from_iter(left.into_iter().map(|one| one.name));
+            let left: Vec<_> = left.into_iter().map(|one| one.name).collect();
             assert_eq!(left.join(" "), expected, "{name}");
         }
     }

@@ -17,23 +17,25 @@ const BURST: usize = 8192;
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "event_limit",
-    wakes: |_, change| Vec::from_iter((change.revision.0 % CHECK_EVERY == 0).then(Key::least)),
+    wakes: |_, change| {
+        (change.revision.0 % CHECK_EVERY == 0).then(Key::least).into_iter().collect::<Vec<_>>()
+    },
     resync: |_| vec![Key::least()],
     reconcile: |state, _, stamper| {
-        let writes =
-            Vec::from_iter(surplus(state, EVENTS_MAX).into_iter().take(BURST).map(Write::remove));
+        let writes: Vec<_> =
+            surplus(state, EVENTS_MAX).into_iter().take(BURST).map(Write::remove).collect();
         Reconciliation { requeue_at: (writes.len() == BURST).then(|| stamper.at()), writes }
     },
 };
 
 /// The Events to delete so that `most` remain. Each namespace has an equal share, and passes on what it does not use.
 fn surplus(state: &State, most: usize) -> Vec<&Object> {
-    let mut events = Vec::from_iter(state.list(Kind::Event, None));
+    let mut events: Vec<_> = state.list(Kind::Event, None).collect();
     if events.len() <= most {
         return Vec::new();
     }
-    let mut namespaces =
-        Vec::from_iter(events.chunk_by_mut(|a, b| a.key().namespace == b.key().namespace));
+    let mut namespaces: Vec<_> =
+        events.chunk_by_mut(|a, b| a.key().namespace == b.key().namespace).collect();
     namespaces.sort_by_key(|events| events.len());
     let (count, mut left, mut surplus) = (namespaces.len(), most, Vec::new());
     for (done, events) in namespaces.into_iter().enumerate() {

@@ -84,8 +84,10 @@ fn expiry(event: &Object, now: Millis) -> Millis {
     }
     let value = event.parse::<Event>();
     let series = value.series().last_observed_time_json();
-    let times = [value.last_timestamp_json(), value.event_time_json(), series].into_iter();
-    let last = times.filter_map(|time| Millis::parse(time.as_str()?)).max();
+    let last = [value.last_timestamp_json(), value.event_time_json(), series]
+        .into_iter()
+        .filter_map(|time| Millis::parse(time.as_str()?))
+        .max();
     // Clients set these timestamps, so ignore one that is far in the future.
     let last = last.filter(|last| *last <= now.after(EVENT_TTL));
     last.map_or(created, |last| last.after(EVENT_TTL))

@@ -51,8 +51,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
 }
 
 fn owner_keys(state: &State, object: &Object) -> impl Iterator<Item = Key> {
-    let owners = object.meta().owners.iter();
-    owners.filter_map(move |owner| state.owner_key(object, owner))
+    object.meta().owners.iter().filter_map(move |owner| state.owner_key(object, owner))
 }
 
 fn resync(state: &State) -> Vec<Key> {
@@ -94,8 +93,7 @@ pub(crate) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) ->
 /// The propagation policy of a terminating object, read from its `orphan` or `foregroundDeletion` finalizer.
 fn pending_propagation(object: &Object) -> Option<Propagation> {
     object.meta().deletion?;
-    let mut finalizers = object.meta().finalizers.iter();
-    finalizers.find_map(|finalizer| match finalizer.as_ref() {
+    object.meta().finalizers.iter().find_map(|finalizer| match finalizer.as_ref() {
         ORPHAN => Some(Propagation::Orphan),
         FOREGROUND => Some(Propagation::Foreground),
         _ => None,
@@ -133,10 +131,8 @@ fn owner_state(state: &State, object: &Object, owner: &Owner) -> OwnerState {
 /// Deletes an object whose owners are all gone. If a live owner remains, only removes the dangling owner references.
 fn collect(state: &State, object: &Object, stamper: &mut Stamper, result: &mut Reconciliation) {
     let owners = &object.meta().owners;
-    let in_state = |wanted| {
-        let owners = owners.iter();
-        owners.filter(move |owner| owner_state(state, object, owner) == wanted)
-    };
+    let in_state =
+        |wanted| owners.iter().filter(move |owner| owner_state(state, object, owner) == wanted);
     let gone = in_state(OwnerState::Gone).count();
     if gone == 0 {
         return;
@@ -173,8 +169,7 @@ fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut
         if result.writes.len() == BURST {
             break;
         }
-        let owners = dependent.meta().owners.iter();
-        let mut others = owners.filter(|other| other.uid != *uid);
+        let mut others = dependent.meta().owners.iter().filter(|other| other.uid != *uid);
         if others.any(|other| owner_state(state, dependent, other) == OwnerState::Live) {
             result.change(Draft::of(dependent).released_by(uid));
             continue;
@@ -203,8 +198,7 @@ fn is_replaceable(state: &State, pod: &Object) -> bool {
 }
 
 fn blocks(dependent: &Object, owner: &Uid) -> bool {
-    let mut owners = dependent.meta().owners.iter();
-    owners.any(|entry| entry.uid == *owner && entry.blocks)
+    dependent.meta().owners.iter().any(|entry| entry.uid == *owner && entry.blocks)
 }
 
 /// Whether the deletion of `object` transitively waits for `owner`. Detects ownership cycles, in which the deletions

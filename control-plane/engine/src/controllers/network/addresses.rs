@@ -157,10 +157,12 @@ impl Balanced<'_> {
             for endpoint in slice.endpoints() {
                 let conditions = endpoint.conditions();
                 let is_terminating = conditions.terminating();
-                let found = match is_terminating {
-                    false if conditions.ready_opt() != Some(false) => LocalEndpoints::Ready,
-                    true if conditions.serving() => LocalEndpoints::Terminating,
-                    _ => continue,
+                let found = if !is_terminating && conditions.ready_opt() != Some(false) {
+                    LocalEndpoints::Ready
+                } else if is_terminating && conditions.serving() {
+                    LocalEndpoints::Terminating
+                } else {
+                    continue;
                 };
                 let best = nodes.entry(endpoint.node_name().to_owned());
                 let best = best.or_default();
@@ -187,9 +189,10 @@ impl Output<'_> {
         {
             return;
         }
-        draft.edit::<Service>().status_mut().set_load_balancer(match ingress.is_empty() {
-            true => json!({}),
-            false => json!({"ingress": ingress}),
+        draft.edit::<Service>().status_mut().set_load_balancer(if ingress.is_empty() {
+            json!({})
+        } else {
+            json!({"ingress": ingress})
         });
         self.writes.extend(draft.write());
     }

@@ -152,8 +152,10 @@ fn p99_micros(counts: &Counts) -> u64 {
 /// Counts the responses that certainly took at least `limit` microseconds. A histogram bucket that straddles the limit
 /// is not counted.
 fn slower(counts: &Counts, limit: u64) -> u64 {
-    let slow = counts.latency.iter();
-    slow.filter(|(bucket, _)| bounds_micros(**bucket).0 >= limit)
+    counts
+        .latency
+        .iter()
+        .filter(|(bucket, _)| bounds_micros(**bucket).0 >= limit)
         .fold(0, |sum, (_, count)| sum.saturating_add(*count))
 }
 

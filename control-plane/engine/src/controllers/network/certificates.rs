@@ -113,8 +113,7 @@ impl NeededCertificate {
     #[must_use]
     pub fn replaced(&self, directory: &str) -> Option<&StoredCertificate> {
         let stored = self.stored.as_ref()?;
-        let mut hosts = stored.hosts.split(',');
-        let shares_a_host = hosts.any(|host| self.hosts.contains(host));
+        let shares_a_host = stored.hosts.split(',').any(|host| self.hosts.contains(host));
         (shares_a_host && !stored.is_not_from(directory)).then_some(stored)
     }
 }
@@ -154,9 +153,14 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
         for section in value.spec().tls().iter() {
             let name = section.secret_name();
             let secret = Key::new(Kind::Secret, &ingress.key().namespace, name);
-            let hosts = section.hosts().as_array().into_iter().flatten();
-            let hosts = hosts.filter_map(Value::as_str).map(str::to_ascii_lowercase);
-            let hosts: BTreeSet<String> = hosts.collect();
+            let hosts: BTreeSet<String> = section
+                .hosts()
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .map(str::to_ascii_lowercase)
+                .collect();
             match named.get(&secret) {
                 None if !name.is_empty() => {
                     named.insert(secret.clone(), hosts.clone());

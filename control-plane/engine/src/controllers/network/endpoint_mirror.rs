@@ -36,8 +36,7 @@ fn wakes(_state: &State, change: &Change) -> Vec<Key> {
         Kind::Endpoints => vec![key.clone()],
         Kind::Service => vec![Key::new(Kind::Endpoints, &key.namespace, &key.name)],
         Kind::EndpointSlice => {
-            let sides = [&change.was, &change.now].into_iter().flatten();
-            sides.filter_map(mirrored).collect()
+            [&change.was, &change.now].into_iter().flatten().filter_map(mirrored).collect()
         }
         _ => Vec::new(),
     }
@@ -47,7 +46,10 @@ fn wakes(_state: &State, change: &Change) -> Vec<Key> {
 fn mirrored(slice: &Object) -> Option<Key> {
     let labels = &slice.meta().labels;
     let ours = labels.get(MANAGED_BY) == Some(MANAGER);
-    let name = labels.get(SERVICE_NAME).filter(|_| ours)?;
+    let name = labels.get(SERVICE_NAME)?;
+    if !ours {
+        return None;
+    }
     Some(Key::new(Kind::Endpoints, &slice.key().namespace, name))
 }
 
@@ -156,8 +158,8 @@ fn take_best_match<'a>(
 ) -> Option<&'a Object> {
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
     let fitness = |value: &EndpointSlice| {
-        let endpoints = value.endpoints().iter();
-        let kept = endpoints.filter_map(|one| ip(one)).filter(|ip| wanted.contains(ip));
+        let kept =
+            value.endpoints().iter().filter_map(|one| ip(one)).filter(|ip| wanted.contains(ip));
         (Port::all(value.ports_json()) == content.ports, kept.count())
     };
     let values = slices.iter().map(|slice| slice.parse::<EndpointSlice>()).enumerate();
@@ -219,8 +221,10 @@ mod tests {
         let spell = |slice: &Object| {
             let value = slice.to_value();
             Kind::EndpointSlice.schema().conform(&mut value.clone()).unwrap();
-            let endpoints = value["endpoints"].as_array().unwrap().iter();
-            let addresses: Vec<String> = endpoints
+            let addresses: Vec<String> = value["endpoints"]
+                .as_array()
+                .unwrap()
+                .iter()
                 .map(|one| {
                     let ready = one["conditions"]["ready"] == true;
                     let mark = if ready { "" } else { "-" };
@@ -297,9 +301,10 @@ mod tests {
         world.put(endpoints("many", json!([subset(&ips, &[], 80)])));
         settle(&mut world);
         let sizes = world.list(Kind::EndpointSlice);
-        let sizes =
-            sizes.iter().map(|slice| slice.to_value()["endpoints"].as_array().unwrap().len());
-        let mut sizes: Vec<usize> = sizes.collect();
+        let mut sizes: Vec<usize> = sizes
+            .iter()
+            .map(|slice| slice.to_value()["endpoints"].as_array().unwrap().len())
+            .collect();
         sizes.sort_unstable();
         assert_eq!(sizes, [50, 100, 100]);
     }

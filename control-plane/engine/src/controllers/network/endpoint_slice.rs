@@ -90,8 +90,7 @@ fn endpoint_fields(pod: &Object) -> impl PartialEq + '_ {
 }
 
 fn selects(service: &Object, pod: Option<&Object>) -> bool {
-    let both = service.service().zip(pod);
-    both.is_some_and(|(view, pod)| view.selects(&pod.meta().labels))
+    service.service().zip(pod).is_some_and(|(view, pod)| view.selects(&pod.meta().labels))
 }
 
 fn is_ours(slice: &Object) -> bool {

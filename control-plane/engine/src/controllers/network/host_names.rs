@@ -30,10 +30,10 @@ fn whole_cluster() -> Key {
 }
 
 fn reconcile(state: &State, _: &Key, stamper: &mut Stamper) -> Reconciliation {
-    let namespaces = Vec::from_iter(state.list(Kind::Namespace, None));
-    let metadata = Vec::from_iter(namespaces.iter().copied().map(metadata));
+    let namespaces: Vec<_> = state.list(Kind::Namespace, None).collect();
+    let metadata: Vec<_> = namespaces.iter().copied().map(metadata).collect();
     let names = namespaces.iter().map(|one| &*one.key().name);
-    let stored = BTreeMap::from_iter(names.zip(metadata.iter().map(record)));
+    let stored: BTreeMap<_, _> = names.zip(metadata.iter().map(record)).collect();
     let mut owners = Owners::read(&metadata);
     owners.adopt(&served(state, state.list(Kind::Ingress, None)));
     let wanted = wanted(&stored, owners.all());

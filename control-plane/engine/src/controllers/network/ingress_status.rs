@@ -56,7 +56,9 @@ pub fn ingress_statuses(
         let note = why.as_deref().map(|why| warning(ingress, SOURCE, "NotServed", why));
         let known = draft.get::<Ingress>().status().load_balancer().ingress();
         let wanted = if why.is_none() { &here[..] } else { &[] };
-        if let Some(note) = note.filter(|_| has_no_controller && known.is_empty())
+        if let Some(note) = note
+            && has_no_controller
+            && known.is_empty()
             && accepts_new_objects(state, &ingress.key().namespace)
             && event::last_recorded(state, &note).is_none()
         {
@@ -86,8 +88,8 @@ pub fn ingress_statuses(
 }
 
 fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
-    let ports = ports.iter().map(|port| json!({"port": port, "protocol": "TCP"}));
-    let ports: Vec<Value> = ports.collect();
+    let ports: Vec<Value> =
+        ports.iter().map(|port| json!({"port": port, "protocol": "TCP"})).collect();
     match address.parse::<IpAddr>() {
         Ok(ip) => json!({"ip": ip.to_string(), "ports": ports}),
         Err(_) => json!({"hostname": address, "ports": ports}),
@@ -96,8 +98,7 @@ fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
 
 /// The ports that a status entry lists, each with the entry's address.
 fn ports_of(entry: &LoadBalancerIngress) -> impl Iterator<Item = (String, i64)> {
-    let ports = entry.ports().iter();
-    ports.map(|port| (entry.ip().to_owned(), port.port()))
+    entry.ports().iter().map(|port| (entry.ip().to_owned(), port.port()))
 }
 
 /// The addresses and ports in the statuses of all LoadBalancer Services.
@@ -131,13 +132,19 @@ mod tests {
         let spell = |object: &Object| {
             let value = object.to_value();
             let all = value["status"]["loadBalancer"]["ingress"].as_array();
-            let all = all.into_iter().flatten().map(|one| {
-                let place = one["ip"].as_str().or_else(|| one["hostname"].as_str());
-                let ports = one["ports"].as_array().into_iter().flatten();
-                let ports = ports.map(|port| format!(":{}", port["port"]));
-                place.unwrap().to_owned() + &ports.collect::<String>()
-            });
-            let all: Vec<String> = all.collect();
+            let all: Vec<String> = all
+                .into_iter()
+                .flatten()
+                .map(|one| {
+                    let place = one["ip"].as_str().or_else(|| one["hostname"].as_str());
+                    let ports = one["ports"]
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .map(|port| format!(":{}", port["port"]));
+                    place.unwrap().to_owned() + &ports.collect::<String>()
+                })
+                .collect();
             format!("{}={}", object.key().name, all.join(","))
         };
         let all: Vec<String> = world.list(Kind::Ingress).iter().map(spell).collect();

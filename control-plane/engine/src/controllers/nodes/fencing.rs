@@ -95,7 +95,9 @@ impl LeaseGrantor {
                 && pod.pod().is_some_and(|view| view.stranded);
             let should_leave =
                 (is_stranded || is_broken(node, stamper.at())) && has_ready_node(state);
-            if let Some(sent) = new_heartbeat.filter(|_| !should_leave) {
+            if let Some(sent) = new_heartbeat
+                && !should_leave
+            {
                 (lease.answered, lease.renewed) = (Some(*sent), now);
                 let grant = fencing.grants.entry(Arc::clone(name)).or_default();
                 grant.sent = *sent;
@@ -118,8 +120,7 @@ fn node_of<'a>(state: &'a State, pod: &'a Object) -> Option<(&'a Arc<str>, &'a N
 }
 
 fn has_ready_node(state: &State) -> bool {
-    let mut nodes = state.list(Kind::Node, None).filter_map(Object::node);
-    nodes.any(|node| node.ready)
+    state.list(Kind::Node, None).filter_map(Object::node).any(|node| node.ready)
 }
 
 fn has_node_with_space(state: &State) -> bool {

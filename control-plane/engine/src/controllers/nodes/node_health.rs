@@ -94,7 +94,9 @@ enum Health {
 
 impl Health {
     fn of(node: &Draft, silence: Duration, grace: Option<Millis>) -> Self {
-        if let Some(until) = grace.filter(|_| !restart_grace::has_failed(node)) {
+        if let Some(until) = grace
+            && !restart_grace::has_failed(node)
+        {
             return Self::Restarting(until);
         }
         if silence >= UNREACHABLE_AFTER || restart_grace::is_shutting_down(node) {
@@ -183,7 +185,10 @@ fn is_healthy(node: &Object, silence: Duration) -> bool {
 /// A fast path for a tainted or unreachable node whose condition and taints are already right. Parsing each such node
 /// four times a second would cost a core for every 5,000.
 fn unchanged(node: &Object, silence: Duration, now: Millis) -> Option<UpdatedNode> {
-    let view = node.node().filter(|_| !node.has_stop_notice())?;
+    let view = node.node()?;
+    if node.has_stop_notice() {
+        return None;
+    }
     let (health, since) = if silence < UNREACHABLE_AFTER {
         view.ready.then_some((Health::Ready, None))?
     } else {

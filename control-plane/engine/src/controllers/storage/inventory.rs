@@ -49,7 +49,10 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
     for volume in state.list(Kind::PersistentVolume, None).map(Object::parse::<PersistentVolume>) {
         let role = Role::of(&volume);
         let is_certain = role != Role::Unknown && volume::health::Hold::of(&volume).is_none();
-        let Some(name) = data_name(&volume).filter(|_| is_certain) else {
+        if !is_certain {
+            continue;
+        }
+        let Some(name) = data_name(&volume) else {
             continue;
         };
         for node in holders(&volume) {
@@ -87,13 +90,19 @@ pub fn reconcile(
 ) -> Vec<Write> {
     let (earlier, volumes) = (held(before, node), held(state, node));
     let is_unknown = |value: &Value| Role::of(value) == Role::Unknown;
-    let owned = volumes.iter().filter(|(_, value)| !is_unknown(value));
-    let owned = BTreeSet::from_iter(owned.filter_map(|(_, value)| data_name(value)));
+    let owned: BTreeSet<_> = volumes
+        .iter()
+        .filter(|(_, value)| !is_unknown(value))
+        .filter_map(|(_, value)| data_name(value))
+        .collect();
     let mut writes = Vec::new();
     for (object, value) in &volumes {
         let is_settled = object.meta().deletion.is_none()
             && before.get(object.key()).map(Object::revision) == Some(object.revision());
-        let Some(name) = volume::directory(value).filter(|_| is_settled) else {
+        if !is_settled {
+            continue;
+        }
+        let Some(name) = volume::directory(value) else {
             continue;
         };
         let exists = report.directories.contains_key(name) || report.images.contains_key(name);
@@ -108,9 +117,12 @@ pub fn reconcile(
             writes.extend(draft.write());
         }
     }
-    let mut known = BTreeSet::from_iter(
-        earlier.iter().chain(&volumes).filter_map(|(_, value)| data_name(value)).map(str::to_owned),
-    );
+    let mut known: BTreeSet<_> = earlier
+        .iter()
+        .chain(&volumes)
+        .filter_map(|(_, value)| data_name(value))
+        .map(str::to_owned)
+        .collect();
     if report.images.keys().any(|name| !known.contains(name)) {
         // The replication controller is responsible for every image of a volume that exists.
         let all =
@@ -121,8 +133,7 @@ pub fn reconcile(
     }
     let room =
         UNKNOWN_MAX.saturating_sub(volumes.iter().filter(|(_, value)| is_unknown(value)).count());
-    let found = report.directories.iter().chain(&report.images);
-    let found = found.filter(|(name, _)| {
+    let found = report.directories.iter().chain(&report.images).filter(|(name, _)| {
         name.len() <= NAME_MAX && volume::is_directory_name(name) && known.insert((*name).clone())
     });
     for (name, label) in found.take(room) {

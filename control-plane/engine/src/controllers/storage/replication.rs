@@ -134,8 +134,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
     }
     // An assignment would create a deleted image again.
     plan.removals.retain(|(node, image)| {
-        let mut assigned = plan.assignments.get(node).into_iter().flatten();
-        assigned.all(|one| one.assignment.name != *image)
+        plan.assignments.get(node).into_iter().flatten().all(|one| one.assignment.name != *image)
     });
     plan
 }
@@ -292,8 +291,7 @@ impl<'a> Volume<'a> {
 
     /// The nodes that have recently reported an image of this volume, whether or not they should have one.
     fn reports(&self) -> impl Iterator<Item = (&'a str, &'a Report)> {
-        let nodes = self.seen.nodes.keys();
-        nodes.filter_map(|node| Some((node.as_str(), self.report(node)?)))
+        self.seen.nodes.keys().filter_map(|node| Some((node.as_str(), self.report(node)?)))
     }
 
     /// Deletes the images of former copies, while the primary confirms the placement that lacks them.

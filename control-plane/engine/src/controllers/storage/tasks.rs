@@ -73,16 +73,14 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<VolumeTask> {
     let (Some(claim), Some(data)) =
         (bound_claim(state, &volume), DataLocation::of(&volume).filter(is_up))
     else {
-        let data = removal(state, &volume).filter(is_up);
-        return data.map(VolumeTask::Remove).into_iter().collect();
+        return removal(state, &volume).filter(is_up).map(VolumeTask::Remove).into_iter().collect();
     };
     let last = Millis::parse(annotation(&volume, LAST_BACKUP_AT));
     let every = settings::BACKUP_EVERY.given(&volume);
     let is_due = every.is_some_and(|every| last.is_none_or(|last| !is_recent(last, every, now)));
     let destination = annotation(&volume, BACKUP_TO);
     let backup = || VolumeTask::Backup(data.clone(), claim.key().clone(), destination.into());
-    let tasks = is_due.then(backup).into_iter();
-    tasks.chain([VolumeTask::Measure(data)]).collect()
+    is_due.then(backup).into_iter().chain([VolumeTask::Measure(data)]).collect()
 }
 
 /// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
@@ -108,11 +106,11 @@ pub(crate) fn removal(state: &State, volume: &PersistentVolume) -> Option<DataLo
     }
     let handle = volume.spec().csi().volume_handle();
     let name = volume::directory(volume).unwrap_or(handle);
-    let others = state
+    let mut others = state
         .list(Kind::PersistentVolume, None)
-        .filter(|other| *other.key().name != *json::name(volume));
-    let mut others =
-        others.filter(|other| may_contain(other, name)).map(Object::parse::<PersistentVolume>);
+        .filter(|other| *other.key().name != *json::name(volume))
+        .filter(|other| may_contain(other, name))
+        .map(Object::parse::<PersistentVolume>);
     if others.any(|other| {
         managed_location(&other) == managed_location(volume)
             && other.spec().csi().volume_handle() == handle

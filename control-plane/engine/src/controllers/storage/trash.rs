@@ -136,9 +136,10 @@ fn new_entry(
     draft.annotate(CLAIM_UID, volume.spec().claim_ref().uid_opt());
     let meta =
         json!({"labels": claim.metadata().labels(), "annotations": claim.metadata().annotations()});
-    let saved = match claim.is_null() {
-        true => claim_for(volume, volume.spec().storage_class_name()),
-        false => json!({"metadata": meta, "spec": claim.spec()}),
+    let saved = if claim.is_null() {
+        claim_for(volume, volume.spec().storage_class_name())
+    } else {
+        json!({"metadata": meta, "spec": claim.spec()})
     };
     draft.annotate(CLAIM, Some(&saved.to_string()));
     draft
@@ -154,7 +155,7 @@ pub(super) fn expiry(volume: &PersistentVolume) -> Option<Millis> {
     let is_due = Role::of(volume).is_trash()
         && is_disposable(volume)
         && !volume.metadata().has_deletion_timestamp();
-    settings::PURGE_AFTER.given(volume).filter(|_| is_due)
+    if is_due { settings::PURGE_AFTER.given(volume) } else { None }
 }
 
 /// Postpones an overdue expiry, because a purge cannot be undone.

@@ -66,8 +66,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
                 .collect()
         }
         Kind::PersistentVolume => {
-            let sides = was.into_iter().chain(now);
-            let claims = sides.map(|side| volume::claim_ref(&side.to_value()));
+            let claims = was.into_iter().chain(now).map(|side| volume::claim_ref(&side.to_value()));
             claims
                 .flat_map(|claim| claim.map_or_else(|| unbound().collect(), |claim| vec![claim]))
                 .collect()
@@ -210,7 +209,10 @@ fn advice(state: &State, claim: &Value) -> String {
 }
 
 fn missing(state: &State, claim: &Value, volume: &Value) -> Option<ClaimProblem> {
-    let node = volume::node(volume).filter(|_| volume::inventory::is_missing(volume))?;
+    let node = volume::node(volume)?;
+    if !volume::inventory::is_missing(volume) {
+        return None;
+    }
     let advice = advice(state, claim);
     Some((
         "DataMissing",

@@ -138,8 +138,12 @@ pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Wri
 
 /// The Services whose gateway metrics an autoscaler uses.
 fn services(autoscaler: &HorizontalPodAutoscaler) -> impl Iterator<Item = String> {
-    let metrics = autoscaler.spec().metrics().iter();
-    let sources = metrics.map(|metric| metric.object()).filter(|source| is_from_gateways(source));
+    let sources = autoscaler
+        .spec()
+        .metrics()
+        .iter()
+        .map(|metric| metric.object())
+        .filter(|source| is_from_gateways(source));
     sources.map(|source| metric::service(autoscaler, source))
 }
 

@@ -107,7 +107,7 @@ impl<'a> CronJobPass<'a> {
 
     fn set_active(&mut self, active: &[&Object]) {
         let status = self.draft.edit::<CronJob>().status_mut();
-        status.set_active(Vec::from_iter(active.iter().map(|job| reference(job))));
+        status.set_active(active.iter().map(|job| reference(job)).collect::<Vec<_>>());
         if active.is_empty() {
             status.remove_active();
         }
@@ -119,8 +119,7 @@ impl<'a> CronJobPass<'a> {
         let cron_job = self.owner.parse::<CronJob>();
         for listed in cron_job.status().active() {
             let name = listed.name();
-            let mut jobs = jobs.iter();
-            let Some(job) = jobs.find(|job| job.meta().uid.as_str() == listed.uid()) else {
+            let Some(job) = jobs.iter().find(|job| job.meta().uid.as_str() == listed.uid()) else {
                 let message = format!("Active job went missing: {name}");
                 self.record_once(now, Severity::Normal, "MissingJob", &message);
                 continue;
@@ -197,8 +196,7 @@ impl<'a> CronJobPass<'a> {
             return vec![job.create()];
         }
         self.set_active(&[]);
-        let deletions = active.iter().filter_map(|job| self.delete(job));
-        deletions.chain([job.create()]).collect()
+        active.iter().filter_map(|job| self.delete(job)).chain([job.create()]).collect()
     }
 
     fn delete(&mut self, job: &Object) -> Option<Write> {

@@ -82,15 +82,14 @@ impl ExclusiveData {
             let key = |name| Key::new(Kind::PersistentVolumeClaim, namespace, name);
             matches!(data, Data::Claim(name) if record_of(state, &key(name)).is_some())
         };
-        let all = volumes.iter().map(|(_, data)| data.clone());
-        let replicated = all.filter(is_replicated).collect();
+        let replicated =
+            volumes.iter().map(|(_, data)| data.clone()).filter(is_replicated).collect();
         Self { volumes, replicated }
     }
 
     /// The first volume that a failover cannot take from the pod.
     pub(crate) fn unreplicated(&self) -> Option<&Data> {
-        let mut all = self.volumes.iter().map(|(_, data)| data);
-        all.find(|data| !self.replicated.contains(data))
+        self.volumes.iter().map(|(_, data)| data).find(|data| !self.replicated.contains(data))
     }
 
     /// Whether one of them is an anonymous volume with files.
@@ -120,8 +119,9 @@ impl ExclusiveData {
 
     /// The single-writer volumes that `template`, another pod or pod template, also writes.
     pub(crate) fn shared_with(&self, template: &Pod) -> impl Iterator<Item = Data> {
-        let all = written(template.spec()).map(|(_, data)| data);
-        all.filter(|data| self.volumes.iter().any(|(_, own)| own == data))
+        written(template.spec())
+            .map(|(_, data)| data)
+            .filter(|data| self.volumes.iter().any(|(_, own)| own == data))
     }
 
     /// Whether a pod may still be writing data that its replacement would get.

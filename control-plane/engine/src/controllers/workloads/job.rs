@@ -171,9 +171,10 @@ fn report(job: &mut Workload<'_>, running: &[&Object]) {
 fn is_suspended(job: &mut Workload<'_>) -> bool {
     let is_suspended = job.spec.suspend();
     if is_suspended != holds(&job.draft.value, "Suspended").is_some() {
-        let (status, reason, message) = match is_suspended {
-            true => ("True", "JobSuspended", "Job suspended"),
-            false => ("False", "JobResumed", "Job resumed"),
+        let (status, reason, message) = if is_suspended {
+            ("True", "JobSuspended", "Job suspended")
+        } else {
+            ("False", "JobResumed", "Job resumed")
         };
         let suspended = Condition { kind: "Suspended", status, reason, message };
         job.declare(Severity::Normal, &suspended);

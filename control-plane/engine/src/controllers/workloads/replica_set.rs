@@ -66,7 +66,7 @@ fn take_completed(set: &mut Workload<'_>, ended: &mut Vec<Object>, desired: usiz
     if !set.runs_until_success() {
         return 0;
     }
-    let completed = Vec::from_iter(ended.extract_if(.., has_succeeded));
+    let completed: Vec<_> = ended.extract_if(.., has_succeeded).collect();
     if set.may_change_pods() {
         completed.iter().skip(desired).for_each(|pod| set.delete(pod));
     }

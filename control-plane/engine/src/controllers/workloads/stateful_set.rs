@@ -148,9 +148,11 @@ impl StatefulSetPods<'_> {
 
     /// Deletes the pods outside the desired ordinals. Returns whether updates may proceed.
     fn shrink(&self, set: &mut Workload<'_>) -> bool {
-        let all = self.pods.iter();
-        let mut surplus =
-            all.filter(|(ordinal, _)| !self.wanted.contains(ordinal)).map(|(_, pod)| *pod);
+        let mut surplus = self
+            .pods
+            .iter()
+            .filter(|(ordinal, _)| !self.wanted.contains(ordinal))
+            .map(|(_, pod)| *pod);
         if !self.is_ordered {
             surplus.rev().for_each(|pod| set.delete(pod));
             return true;

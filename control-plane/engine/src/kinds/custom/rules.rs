@@ -188,8 +188,8 @@ impl Walk<'_> {
             }
         }
         // Items without keys have no old value, so nothing in an unchanged list of them can fail.
-        if let Some(each) =
-            node.each.as_ref().filter(|_| !is_unchanged || !node.list_keys.is_empty())
+        if let Some(each) = node.each.as_ref()
+            && (!is_unchanged || !node.list_keys.is_empty())
         {
             let old = OldItems::new(&node.list_keys, old);
             at.each().try_for_each(|item| self.visit(each, &item, old.find(&item), false))?;

@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn overlapping_files_and_repeated_keys_are_reported() {
-        let items = |paths: &[&str]| json!({"items": Vec::from_iter(paths.iter().map(|path| json!({"path": path})))});
+        let items = |paths: &[&str]| json!({"items": paths.iter().map(|path| json!({"path": path})).collect::<Vec<_>>()});
         let projected =
             json!({"sources": [{"serviceAccountToken": {"path": "a"}}, {"secret": items(&["a"])}]});
         let same = r#"spec.volumes[0]: overlapping paths: "a" with "a""#;

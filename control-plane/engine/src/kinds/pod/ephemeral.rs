@@ -52,7 +52,8 @@ pub(super) fn forbid(pod: &At<'_, '_>, detail: &str, errors: &mut Errors) {
 pub(crate) fn validate_additions(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("spec"), new.field("spec"));
     let list = is.field("ephemeralContainers");
-    let now = BTreeMap::from_iter(list.each().map(|one| (one.field("name").text(), one.value())));
+    let now: BTreeMap<_, _> =
+        list.each().map(|one| (one.field("name").text(), one.value())).collect();
     for container in was.field("ephemeralContainers").each() {
         let name = container.field("name").text();
         let how = match now.get(name) {

@@ -26,8 +26,9 @@ pub(super) fn take_placement(
     }
     let (was, is) = (items(before, TERMS), items(after, TERMS));
     let is_extended = |(was, is)| {
-        let mut lists = ["/matchExpressions", "/matchFields"].into_iter();
-        lists.all(|list| items(is, list).starts_with(items(was, list)))
+        ["/matchExpressions", "/matchFields"]
+            .into_iter()
+            .all(|list| items(is, list).starts_with(items(was, list)))
     };
     let is_narrowed = was.len() == is.len() && was.iter().zip(is).all(is_extended);
     if !was.is_empty() && !is_narrowed {

@@ -37,7 +37,10 @@ fn merge_term(term: &mut Map<String, Value>, labels: &Value) {
         let added: Vec<Value> = keys
             .filter_map(|key| Some(json!({"key": key, "operator": operator, "values": [labels.get(key.as_str()?)?]})))
             .collect();
-        let Some(selector) = term.get_mut("labelSelector").filter(|_| !added.is_empty()) else {
+        if added.is_empty() {
+            continue;
+        }
+        let Some(selector) = term.get_mut("labelSelector") else {
             continue;
         };
         if let Value::Array(all) = map(selector).entry("matchExpressions").or_insert(json!([])) {

@@ -77,8 +77,8 @@ impl Summary {
         if pod.condition("PodScheduled").is_some_and(|c| c.reason() == "SchedulingGated") {
             reason = "SchedulingGated";
         }
-        let init = pod.spec().init_containers().iter();
-        let sidecars = init.filter(|container| is_sidecar(container)).count();
+        let sidecars =
+            pod.spec().init_containers().iter().filter(|container| is_sidecar(container)).count();
         let mut summary = Self {
             total: pod.spec().containers().len() + sidecars,
             reason: reason.to_owned(),

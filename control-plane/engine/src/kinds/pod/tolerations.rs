@@ -9,14 +9,14 @@ use skiff_api::{NOT_READY, PATIENCE, Toleration, UNREACHABLE};
 pub(super) fn complete(spec: &mut Map<String, Value>) {
     let list = spec.get("tolerations").and_then(Value::as_array);
     let declared: Vec<Toleration> = list.into_iter().flatten().map(Toleration::read).collect();
-    let missing = [NOT_READY, UNREACHABLE]
+    let missing: Vec<Value> = [NOT_READY, UNREACHABLE]
         .into_iter()
-        .filter(|key| !declared.iter().any(|toleration| toleration.is_about(key)));
-    let missing = missing.map(|key| {
-        json!({"key": key, "operator": "Exists", "effect": "NoExecute",
+        .filter(|key| !declared.iter().any(|toleration| toleration.is_about(key)))
+        .map(|key| {
+            json!({"key": key, "operator": "Exists", "effect": "NoExecute",
             "tolerationSeconds": PATIENCE.as_secs()})
-    });
-    let missing: Vec<Value> = missing.collect();
+        })
+        .collect();
     if missing.is_empty() {
         return;
     }

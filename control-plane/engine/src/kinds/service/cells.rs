@@ -26,14 +26,13 @@ pub(super) fn ports(service: &Service) -> String {
 }
 
 pub(super) fn selector(service: &Service) -> String {
-    let pairs = service.spec().selector().iter();
-    let pairs = pairs.map(|(key, value)| format!("{key}={value}"));
+    let pairs = service.spec().selector().iter().map(|(key, value)| format!("{key}={value}"));
     or_none(&pairs.collect::<Vec<_>>().join(",")).to_owned()
 }
 
 /// The `External-IP` cell.
 pub(super) fn external(service: &Service) -> String {
-    let own = Vec::from_iter(service.spec().external_ips().iter());
+    let own: Vec<_> = service.spec().external_ips().iter().collect();
     match service.spec().type_() {
         "ExternalName" => service.spec().external_name().to_owned(),
         "LoadBalancer" => {

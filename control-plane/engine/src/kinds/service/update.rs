@@ -105,8 +105,12 @@ fn keep_node_ports(old: &Fields, new: &mut Fields) {
     }
     let number = |port: &Fields| port.get("nodePort").and_then(Value::as_i64).unwrap_or(0);
     let ports = old.get("ports").and_then(Value::as_array);
-    let known = ports.into_iter().flatten().filter_map(Value::as_object);
-    let known: BTreeMap<String, i64> = known.map(|port| (name(port), number(port))).collect();
+    let known: BTreeMap<String, i64> = ports
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object)
+        .map(|port| (name(port), number(port)))
+        .collect();
     let taken: BTreeSet<i64> = each(new, "ports").map(|port| number(port)).collect();
     for port in each(new, "ports").filter(|port| number(port) == 0) {
         if let Some(kept) = known.get(&name(port))

@@ -144,8 +144,8 @@ impl Backup {
                  back it up in another way, and annotate the claim with skiff.io/backup=false"
             )
         });
-        let others = self.unsaved.iter();
-        let others = others.map(|one| format!("{one} is not backed up; {}", one.remedy()));
+        let others =
+            self.unsaved.iter().map(|one| format!("{one} is not backed up; {}", one.remedy()));
         claims.chain(others).collect()
     }
 
@@ -178,7 +178,9 @@ impl Backup {
         labels.extend(
             self.namespaces.iter().map(|name| (format!("namespace/{name}"), "included".into())),
         );
-        labels.extend(self.includes_images.then(|| ("images".into(), "included".into())));
+        if self.includes_images {
+            labels.insert("images".into(), "included".into());
+        }
         for name in &self.missing_namespaces {
             labels.insert(format!("missing/{name}"), "namespace".into());
         }
@@ -202,7 +204,9 @@ impl Backup {
     pub fn labels_of_claim(&self, claim: &str, after_hook: bool) -> Labels {
         let mut labels = self.labels();
         labels.insert("claim".into(), claim.into());
-        labels.extend(after_hook.then(|| ("hook".into(), "true".into())));
+        if after_hook {
+            labels.insert("hook".into(), "true".into());
+        }
         labels
     }
 
@@ -251,8 +255,10 @@ impl Backup {
 pub fn backups(snapshots: impl IntoIterator<Item = (Labels, Data)>) -> Vec<Backup> {
     let mut all = BTreeMap::new();
     for (labels, data) in snapshots {
-        let mut parts = [IMAGES_OF, CONTROL_PLANE_OF].into_iter();
-        let id = parts.find(|part| labels.contains_key(*part)).unwrap_or("backup");
+        let id = [IMAGES_OF, CONTROL_PLANE_OF]
+            .into_iter()
+            .find(|part| labels.contains_key(*part))
+            .unwrap_or("backup");
         let found = [id, "began", "schedule", "cluster"].map(|key| labels.get(key).cloned());
         if let [Some(id), Some(time), Some(schedule), Some(cluster)] = found {
             let new = Backup { id, time, schedule, cluster, ..Backup::default() };

@@ -51,9 +51,10 @@ pub fn expiry(namespace: &Value) -> Option<Millis> {
     metadata.labels().get(CLONE_OF)?;
     // Zero is more likely to mean "never" than "now".
     let ttl = settings::CLONE_TTL.given(namespace).filter(|ttl| !ttl.is_zero())?;
-    let from = match has_newer_ttl(namespace) {
-        true => Millis::parse(annotation(namespace, TTL_FROM)),
-        false => metadata.creation_timestamp(),
+    let from = if has_newer_ttl(namespace) {
+        Millis::parse(annotation(namespace, TTL_FROM))
+    } else {
+        metadata.creation_timestamp()
     };
     Some(from?.after(ttl))
 }

@@ -159,8 +159,9 @@ pub fn key(namespace: &str) -> Key {
 
 /// All drills, with their namespaces.
 pub fn all(state: &State) -> impl Iterator<Item = (&str, Result<Drill, Damaged>)> {
-    let configs = named(state, PREFIX).into_iter();
-    configs.map(|(namespace, config)| (namespace, Drill::read(&config.parse())))
+    named(state, PREFIX)
+        .into_iter()
+        .map(|(namespace, config)| (namespace, Drill::read(&config.parse())))
 }
 
 /// The drills to run now. One waits for a run of its schedule, during which the newest backup is partial.

@@ -32,7 +32,7 @@ impl FromStr for Location {
         let text = text.trim_end_matches('/');
         let is_part =
             |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(char::is_control);
-        let (node, name) = match *Vec::from_iter(text.split('/')) {
+        let (node, name) = match *text.split('/').collect::<Vec<_>>() {
             ["s3:", "", bucket, ref prefix @ ..]
                 if names::config_key(bucket).is_empty() && prefix.iter().all(is_part) =>
             {

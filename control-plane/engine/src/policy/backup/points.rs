@@ -75,12 +75,14 @@ fn is_usable(copy: &Value) -> bool {
 /// The restore points that these PersistentVolumes are or record.
 #[must_use]
 pub fn in_volumes(volumes: &[Value]) -> Vec<Point> {
-    let bound = volumes.iter().filter(|one| Role::of(one) == Role::Live);
-    let bound: BTreeMap<String, &Value> =
-        bound.filter_map(|one| Some((name_of(&volume::claim_ref(one)?), one))).collect();
+    let bound: BTreeMap<String, &Value> = volumes
+        .iter()
+        .filter(|one| Role::of(one) == Role::Live)
+        .filter_map(|one| Some((name_of(&volume::claim_ref(one)?), one)))
+        .collect();
     // The last backups come first, so that they win against others of the same second.
-    let mut points =
-        Vec::from_iter(bound.iter().filter_map(|(claim, live)| last_backup(claim, live, volumes)));
+    let mut points: Vec<_> =
+        bound.iter().filter_map(|(claim, live)| last_backup(claim, live, volumes)).collect();
     for copy in volumes.iter().filter(|one| is_usable(one)) {
         let claim = annotation(copy, COPY_OF);
         let live = bound.get(claim).copied().unwrap_or(&Value::Null);
@@ -144,8 +146,11 @@ pub fn in_namespace(state: &State, namespace: &str) -> Vec<Point> {
 }
 
 fn collect(state: &State, is_relevant: impl Fn(&&Object) -> bool) -> Vec<Point> {
-    let volumes = state.list(Kind::PersistentVolume, None).filter(is_relevant);
-    let volumes = Vec::from_iter(volumes.map(Object::to_value));
+    let volumes: Vec<_> = state
+        .list(Kind::PersistentVolume, None)
+        .filter(is_relevant)
+        .map(Object::to_value)
+        .collect();
     let mut points = in_volumes(&volumes);
     for stored in super::schedules(state) {
         let node = stored.status.node();
@@ -153,9 +158,10 @@ fn collect(state: &State, is_relevant: impl Fn(&&Object) -> bool) -> Vec<Point> 
             // A StatefulSet creates a deleted claim again at once, and the next run saves that.
             let is_deleted = |point: &Point| point.claim == claim && point.role == Role::Deleted;
             let standing =
-                match stored.status.saved_empty.contains(&claim) && points.iter().any(is_deleted) {
-                    true => Standing::OnRequest,
-                    false => Standing::Eligible,
+                if stored.status.saved_empty.contains(&claim) && points.iter().any(is_deleted) {
+                    Standing::OnRequest
+                } else {
+                    Standing::Eligible
                 };
             points.push(Point {
                 claim,

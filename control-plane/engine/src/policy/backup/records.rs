@@ -92,9 +92,10 @@ impl Status {
         });
         for claim in backup.claims_that_are(Coverage::Saved) {
             self.saved.insert(claim.into(), backup.time.clone());
-            match backup.data_of(claim).is_some_and(|data| data.bytes == 0) {
-                true => self.saved_empty.insert(claim.into()),
-                false => self.saved_empty.remove(claim),
+            if backup.data_of(claim).is_some_and(|data| data.bytes == 0) {
+                self.saved_empty.insert(claim.into())
+            } else {
+                self.saved_empty.remove(claim)
             };
         }
         self.saved_empty.retain(|claim| self.saved.contains_key(claim));

@@ -213,7 +213,7 @@ impl Points {
         is_dropped: impl Fn(usize, &ReleasePoint) -> bool,
     ) -> Vec<CopyContents> {
         let staged = std::mem::take(&mut self.staged).into_values();
-        let mut unneeded = Vec::from_iter(staged.map(|(held, _)| held));
+        let mut unneeded: Vec<_> = staged.map(|(held, _)| held).collect();
         for (index, point) in std::mem::take(&mut self.items).into_iter().enumerate() {
             if !is_dropped(index, &point) {
                 self.items.push(point);

@@ -143,10 +143,14 @@ fn calendar(text: &str, zone: Option<TimeZone>) -> Result<cron::Schedule, String
 }
 
 fn namespaces(text: &str) -> Result<BTreeSet<String>, String> {
-    let all = text.split([',', ' ', '\n']).filter(|name| !name.is_empty());
-    all.map(|name| match names::dns_label(name).is_empty() {
-        true => Ok(name.to_owned()),
-        false => Err("must be names of namespaces, separated by commas".into()),
-    })
-    .collect()
+    text.split([',', ' ', '\n'])
+        .filter(|name| !name.is_empty())
+        .map(|name| {
+            if names::dns_label(name).is_empty() {
+                Ok(name.to_owned())
+            } else {
+                Err("must be names of namespaces, separated by commas".into())
+            }
+        })
+        .collect()
 }

@@ -38,8 +38,10 @@ fn backup(minutes: u64, saved: &str) -> Backup {
         claims,
         ..Backup::default()
     };
-    let labels = saved.chars().map(|name| planned.labels_of_claim(&name.to_string(), false));
-    let labels = labels.chain([planned.labels_of_objects(), catalog::Labels::new()]);
+    let labels = saved
+        .chars()
+        .map(|name| planned.labels_of_claim(&name.to_string(), false))
+        .chain([planned.labels_of_objects(), catalog::Labels::new()]);
     let [found] =
         catalog::backups(labels.map(|labels| (labels, Data::default()))).try_into().unwrap();
     assert_eq!(found.complete, saved == "ab");
@@ -134,7 +136,7 @@ fn an_unfinished_restore_and_a_missing_namespace_hold_back_retention() {
         let schedule = stored(json!({"keep-last": "1", "namespaces": namespaces}));
         let state = state_of([schedule.object.to_value(), record.clone()]);
         let found = expired(&state, ("", "s"), &all, minute(now));
-        assert_eq!(String::from_iter(found.iter().map(|one| &*one.id)), expected);
+        assert_eq!(found.iter().map(|one| &*one.id).collect::<String>(), expected);
     }
 }
 
@@ -161,14 +163,14 @@ proptest! {
             all.retain(|one| kept.contains(&one.id.parse().unwrap()));
         }
         let last = |part| runs.iter().rposition(|saved| saved.contains(part));
-        let expected = BTreeSet::from_iter(["", "a", "b", "ab"].into_iter().filter_map(last));
-        prop_assert_eq!(BTreeSet::from_iter(all.iter().map(|one| one.id.parse::<usize>().unwrap())), expected);
+        let expected = ["", "a", "b", "ab"].into_iter().filter_map(last).collect::<BTreeSet<_>>();
+        prop_assert_eq!(all.iter().map(|one| one.id.parse::<usize>().unwrap()).collect::<BTreeSet<_>>(), expected);
     }
 }
 
 fn finish(stored: &mut Stored, minutes: u64, saved: &str) {
     let (time, backup) = (minute(minutes).rfc3339(), backup(minutes, saved));
-    let errors = Vec::from_iter((!backup.complete).then(|| "failed".to_owned()));
+    let errors: Vec<_> = (!backup.complete).then(|| "failed".to_owned()).into_iter().collect();
     let run =
         Run { began: time.clone(), ended: time, backup: Some(backup), errors, ..Run::default() };
     stored.status.record(&stored.status.clone(), &run);
@@ -201,7 +203,10 @@ fn a_backup_has_settings_but_not_the_identity_of_the_cluster() {
     let state =
         state_of(secrets.map(|name| object("Secret", NAMESPACE, name)).into_iter().chain(others));
     let names = |namespaces| {
-        Vec::from_iter(contents::objects(&state, &namespaces).iter().map(|one| &*one.key().name))
+        contents::objects(&state, &namespaces)
+            .iter()
+            .map(|one| &*one.key().name)
+            .collect::<Vec<_>>()
     };
     assert_eq!(names([].into()), [NAMESPACE, "mine", "skiff-s3"]);
     assert!(names(["shop".to_owned()].into()).is_empty());
@@ -245,8 +250,8 @@ fn a_claim_stays_in_the_catalogue_through_runs_that_lack_it() {
         world.apply(vec![stored.save(&world.state, &mut stamper).unwrap()]);
     }
     let found = points::in_namespace(&world.state, "");
-    let found =
-        Vec::from_iter(found.iter().map(|one| (&*one.claim, Millis::parse(&one.taken).unwrap())));
+    let found: Vec<_> =
+        found.iter().map(|one| (&*one.claim, Millis::parse(&one.taken).unwrap())).collect();
     assert_eq!(found, [("a", minute(1)), ("b", minute(0))]);
 
     world.change(&status_key("s"), |secret| secret["data"]["status"] = "AAAA".into());

@@ -103,9 +103,10 @@ pub fn of(key: &Key, value: &Value, template: &str, images: &BTreeSet<String>) -
     if key.kind == Kind::Job && (has_ended("Complete") || has_ended("Failed")) {
         return Vec::new();
     }
-    let used = crate::policy::images::of_template(value, template).into_iter();
-    let lacking = used.filter(|image| images.contains(image));
-    let mut all = Vec::from_iter(lacking.map(|name| Unsaved::new(key, What::Image, &name)));
+    let lacking = crate::policy::images::of_template(value, template)
+        .into_iter()
+        .filter(|image| images.contains(image));
+    let mut all: Vec<_> = lacking.map(|name| Unsaved::new(key, What::Image, &name)).collect();
     let is_excluded = !settings::BACKUP.of(value);
     let spec = at(value, &format!("{template}/spec"));
     for shared in all_shared(PodSpec::of(spec)).filter(|_| !is_excluded) {
@@ -142,7 +143,7 @@ mod tests {
             of(&Key::new(Kind::Pod, "default", name), &pod, "", &loaded)
         };
         let all = found("p", json!({}));
-        let kinds = Vec::from_iter(all.iter().map(|one| one.what));
+        let kinds: Vec<_> = all.iter().map(|one| one.what).collect();
         assert_eq!(kinds, [What::Image, What::HostPath, What::Nfs]);
         for one in &all {
             assert!(!one.label().contains(','));

@@ -46,7 +46,8 @@ fn ready_nodes_with_room_replace_missing_copies() {
     {
         let node = |(name, kind): (usize, char)| {
             let condition = |name: &str, is_true: bool| json!({"type": name, "status": if is_true { "True" } else { "False" }});
-            let names = Vec::from_iter("cd".contains(kind).then(|| record.copy_mark()));
+            let names: Vec<_> =
+                "cd".contains(kind).then(|| record.copy_mark()).into_iter().collect();
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name.to_string()},
                 "status": {"images": [{"names": names}], "conditions": [condition("Ready", kind != 'd'), condition("DiskPressure", kind == 'f')]}})
         };

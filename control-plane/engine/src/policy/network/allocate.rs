@@ -120,12 +120,14 @@ impl<'a> OtherServices<'a> {
     }
 
     fn addresses(&self) -> BTreeSet<Ipv4Addr> {
-        let all = self.views.iter().flat_map(|view| &view.cluster_ips);
-        all.filter_map(|ip| match ip {
-            IpAddr::V4(ip) => Some(*ip),
-            IpAddr::V6(_) => None,
-        })
-        .collect()
+        self.views
+            .iter()
+            .flat_map(|view| &view.cluster_ips)
+            .filter_map(|ip| match ip {
+                IpAddr::V4(ip) => Some(*ip),
+                IpAddr::V6(_) => None,
+            })
+            .collect()
     }
 
     /// The ports that these Services, or anything else, have on the nodes.
@@ -221,8 +223,7 @@ fn free(
     let low = (first + static_band).min(end);
     let name = [key.namespace.as_bytes(), key.name.as_bytes()];
     let numbers = around(low, end, digest(name)).chain(first..low);
-    let all = reserved.into_iter().chain(numbers.map(move |n| range.nth(n)));
-    all.filter(|ip| !taken.contains(ip))
+    reserved.into_iter().chain(numbers.map(move |n| range.nth(n))).filter(|ip| !taken.contains(ip))
 }
 
 /// All numbers in `first..end`, starting at an offset derived from `hash` and wrapping around.

@@ -46,10 +46,11 @@ fn choose(pods: Option<Range>, services: Option<Range>, taken: &[Range]) -> Opti
     let range = |first, second| Range::new(Ipv4Addr::new(first, second, 0, 0), PREFIX);
     let named: Vec<Range> = pods.into_iter().chain(services).collect();
     let is_free = |range: Range| !taken.iter().chain(&named).any(|other| range.overlaps(*other));
-    let pairs = (FIRST..=LAST).step_by(2).map(|second| (10, second));
-    let pairs = pairs.chain(OUTSIDE_TEN.map(|second| (172, second)));
-    let pairs =
-        pairs.map(|(first, second)| (range(first, second), range(first, second.saturating_add(1))));
+    let pairs = (FIRST..=LAST)
+        .step_by(2)
+        .map(|second| (10, second))
+        .chain(OUTSIDE_TEN.map(|second| (172, second)))
+        .map(|(first, second)| (range(first, second), range(first, second.saturating_add(1))));
     let mut free = pairs.filter(|(for_pods, for_services)| {
         (pods.is_some() || is_free(*for_pods)) && (services.is_some() || is_free(*for_services))
     });
@@ -61,7 +62,6 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(clippy::too_many_lines, reason = "one table")]
     fn a_new_cluster_picks_unused_ranges() {
         let cases = [
             // Columns: case name, requested pod CIDR, requested Service CIDR, ranges already in use, expected ranges.

@@ -40,9 +40,10 @@ pub fn key(name: &str) -> Key {
 pub fn parse_address(text: &str) -> Result<Ipv4Addr, String> {
     let parsed = text.trim().parse::<Ipv4Addr>();
     let address = parsed.map_err(|_| format!("{text:?} is not an IPv4 address"))?;
-    match is_unicast(address) {
-        true => Ok(address),
-        false => Err(format!("{address} is a loopback, link-local, multicast or reserved address")),
+    if is_unicast(address) {
+        Ok(address)
+    } else {
+        Err(format!("{address} is a loopback, link-local, multicast or reserved address"))
     }
 }
 
@@ -86,11 +87,10 @@ impl Pool {
     /// # Errors
     /// A message that names the invalid entry.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let parts = text.split([',', '\n']).map(str::trim);
-        let parts = parts.filter(|part| !part.is_empty());
+        let parts = text.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty());
         let ranges = parts.map(parse_range).collect::<Result<Vec<_>, _>>()?;
-        let sizes = ranges.iter();
-        let sizes = sizes.map(|one| u64::from(one.end().to_bits() - one.start().to_bits()) + 1);
+        let sizes =
+            ranges.iter().map(|one| u64::from(one.end().to_bits() - one.start().to_bits()) + 1);
         match sizes.sum::<u64>() {
             0 => Err("must list addresses, such as 192.0.2.10-192.0.2.19".to_owned()),
             1..=POOL_SIZE_MAX => Ok(Self(ranges)),
@@ -137,8 +137,8 @@ fn parse_range(text: &str) -> Result<RangeInclusive<Ipv4Addr>, String> {
 /// The valid address pools, by name.
 #[must_use]
 pub fn pools(state: &State) -> BTreeMap<String, Pool> {
-    let config = state.get(&key(POOLS)).map(|config| config.parse::<ConfigMap>());
-    let config = config.unwrap_or_default();
+    let config =
+        state.get(&key(POOLS)).map(|config| config.parse::<ConfigMap>()).unwrap_or_default();
     let parsed = config
         .data()
         .entries()

@@ -181,8 +181,8 @@ impl<'a> PortTable<'a> {
     ) -> Option<(u16, Holder)> {
         let node: Fields = parse(self.state.get(&Key::cluster(Kind::Node, node))?);
         let own = agents_ports(&node.metadata);
-        let addresses = node.status.addresses.iter();
-        let at_addresses = addresses.filter_map(|one| self.by_address.get(&one.address));
+        let at_addresses =
+            node.status.addresses.iter().filter_map(|one| self.by_address.get(&one.address));
         let mut entries = own.iter().chain(&self.everywhere).chain(at_addresses.flatten());
         let found = entries.find(|entry| {
             let collides = |port: &HostPort| match &entry.holder {
@@ -220,7 +220,7 @@ impl<'a> PortTable<'a> {
         let nodes = self.state.list(Kind::Node, None).map(parse::<Fields>);
         let of_agents = nodes.flat_map(|node| agents_ports(&node.metadata));
         let pods = self.state.list(Kind::Pod, None).flat_map(host_ports);
-        let mut numbers = BTreeSet::from_iter(others.map(|one| one.port.number));
+        let mut numbers: BTreeSet<_> = others.map(|one| one.port.number).collect();
         numbers.extend(of_agents.map(|one| one.port.number));
         numbers.extend(pods.filter(|port| is_public(port)).map(|port| port.number));
         numbers
@@ -238,8 +238,7 @@ fn agents_ports(node: &Metadata) -> Vec<Entry> {
     };
     let replication = annotation(PORT_ANNOTATION).parse().unwrap_or(0);
     let replication = Entry::new(replication, TCP, Holder::Skiff("volume replication"));
-    let gateways = annotation(GATEWAY).split(',').filter_map(gateway);
-    gateways.chain(replication).collect()
+    annotation(GATEWAY).split(',').filter_map(gateway).chain(replication).collect()
 }
 
 /// Whether other machines reach a host port. Services are served only to those, and only over IPv4.

@@ -127,8 +127,7 @@ impl AssignedPorts {
     fn shared(&self, port: &ServicePort) -> Option<u16> {
         let protocol = protocol(port);
         let at = port.port_json().as_u64().unwrap_or(0);
-        let mut same = self.0.iter().filter(|(_, p, n)| *n == at && *p != protocol);
-        let number = same.next()?.0;
+        let number = self.0.iter().find(|(_, p, n)| *n == at && *p != protocol)?.0;
         (!self.uses(number, &protocol)).then_some(number)
     }
 

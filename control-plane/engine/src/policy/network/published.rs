@@ -36,8 +36,7 @@ pub(crate) fn ports(pod: &Object) -> Vec<String> {
     if view.host_network {
         return pod.meta().labels.get("app").map(str::to_owned).into_iter().collect();
     }
-    let ports = view.host_ports.iter();
-    ports.map(|port| format!("{}/{}", port.number, port.protocol)).collect()
+    view.host_ports.iter().map(|port| format!("{}/{}", port.number, port.protocol)).collect()
 }
 
 /// The record of a namespace.

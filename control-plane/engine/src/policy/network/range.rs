@@ -85,8 +85,11 @@ impl FromStr for Range {
             .ok_or_else(|| no("the prefix length is missing (the /16 in 10.42.0.0/16)"))?;
         let address: Ipv4Addr =
             address.parse().map_err(|_| no("the part before the slash is not an IPv4 address"))?;
-        let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32);
-        let prefix = prefix.ok_or_else(|| no("the prefix length must be between 0 and 32"))?;
+        let prefix = prefix
+            .parse()
+            .ok()
+            .filter(|prefix| *prefix <= 32)
+            .ok_or_else(|| no("the prefix length must be between 0 and 32"))?;
         let range = Self::new(address, prefix);
         if range.nth(0) != address {
             return Err(no("the part before the slash must be the range's first address"));

@@ -44,8 +44,7 @@ pub(super) fn run(level: Level, pod: &Pod<'_>) -> Vec<Violation> {
         Level::Baseline => row.baseline.contains(&pod.minor),
         Level::Restricted => row.restricted.contains(&pod.minor),
     };
-    let rows = CHECKS.iter().filter(applies);
-    rows.filter_map(|row| (row.check)(pod)).collect()
+    CHECKS.iter().filter(applies).filter_map(|row| (row.check)(pod)).collect()
 }
 
 /// One Pod Security check, with the Kubernetes minor versions in which it applies at each level.

@@ -107,6 +107,5 @@ pub(super) fn strings(list: &Value) -> impl Iterator<Item = &str> {
 
 /// The forbidden values that a check found: `value` if it is a string outside `allowed`, otherwise none.
 pub(super) fn other_than(value: &Value, allowed: &[&str]) -> Vec<String> {
-    let found = value.as_str().filter(|word| !allowed.contains(word));
-    found.map(str::to_owned).into_iter().collect()
+    value.as_str().filter(|word| !allowed.contains(word)).map(str::to_owned).into_iter().collect()
 }

@@ -137,8 +137,11 @@ impl Measure {
             return None;
         };
         let is_unset = |resources: &ResourceRequirements| resources[list][resource].is_null();
-        let all = pod.spec().init_containers().iter().chain(pod.spec().containers());
-        let names: Vec<&str> = all
+        let names: Vec<&str> = pod
+            .spec()
+            .init_containers()
+            .iter()
+            .chain(pod.spec().containers())
             .filter(|container| is_unset(container.resources()))
             .map(|container| container.name())
             .collect();

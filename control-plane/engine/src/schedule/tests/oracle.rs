@@ -52,7 +52,7 @@ impl Dice {
             }
             _ => json!({"matchLabels": {"app": own}}),
         };
-        let keys = Vec::from_iter(self.one_in(4).then_some("rev"));
+        let keys: Vec<_> = self.one_in(4).then_some("rev").into_iter().collect();
         json!({"labelSelector": selector, "topologyKey": key, "matchLabelKeys": keys})
     }
 

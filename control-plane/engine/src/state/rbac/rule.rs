@@ -100,19 +100,24 @@ impl Rule {
 
     /// Expands the rule into every individual action that it allows.
     pub(crate) fn actions(&self) -> impl Iterator<Item = Action<'_>> {
-        let names = self.resource_names.iter().map(|name| Some(name.as_str()));
-        let names = names.chain(self.resource_names.is_empty().then_some(None));
-        let objects = self.resources.iter().flat_map(move |full| {
-            let parts = full.split_once('/').filter(|(_, part)| !part.is_empty());
-            let (resource, subresource) = parts.unwrap_or((full, ""));
-            names.clone().map(move |name| Action {
-                resource,
-                subresource,
-                name,
-                ..Action::default()
+        let names = self
+            .resource_names
+            .iter()
+            .map(|name| Some(name.as_str()))
+            .chain(self.resource_names.is_empty().then_some(None));
+        let objects = self
+            .resources
+            .iter()
+            .flat_map(move |full| {
+                let parts = full.split_once('/').filter(|(_, part)| !part.is_empty());
+                let (resource, subresource) = parts.unwrap_or((full, ""));
+                names.clone().map(move |name| Action {
+                    resource,
+                    subresource,
+                    name,
+                    ..Action::default()
+                })
             })
-        });
-        let objects = objects
             .flat_map(|action| self.api_groups.iter().map(move |group| Action { group, ..action }));
         let paths = self.non_resource_urls.iter().map(|path| Action::on_path("", path));
         objects

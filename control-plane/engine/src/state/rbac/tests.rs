@@ -168,9 +168,10 @@ proptest! {
         let all: Vec<_> = state.objects().map(|one| (one.kind(), one.to_value())).collect();
         let (value, home) = (new.to_value(), &*new.key().namespace);
         let is_role = matches!(new.kind(), Kind::Role | Kind::ClusterRole);
-        let (verb, of, name) = match is_role {
-            true => ("escalate", new.kind().info().name, &*new.key().name),
-            false => ("bind", text(&value, "/roleRef/kind"), text(&value, "/roleRef/name")),
+        let (verb, of, name) = if is_role {
+            ("escalate", new.kind().info().name, &*new.key().name)
+        } else {
+            ("bind", text(&value, "/roleRef/kind"), text(&value, "/roleRef/name"))
         };
         let kind = if of == "Role" { Kind::Role } else { Kind::ClusterRole };
         let key = Key::new(kind, if of == "Role" { home } else { "" }, name);

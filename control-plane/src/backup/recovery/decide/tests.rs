@@ -38,11 +38,14 @@ fn the_best_member_has_the_highest_term_and_then_the_highest_index() {
         ("as much as the chosen one", &[(3, 100), (3, 100)], 0),
     ];
     for (name, logs, best) in cases {
-        let survivors = logs.iter().zip(1..).map(|((term, index), id)| Survivor {
-            commit: 80,
-            ..of_group(&[1, 2, 3, 4, 5], &[], survivor(id, *term, *index))
-        });
-        let survivors: Vec<_> = survivors.collect();
+        let survivors: Vec<_> = logs
+            .iter()
+            .zip(1..)
+            .map(|((term, index), id)| Survivor {
+                commit: 80,
+                ..of_group(&[1, 2, 3, 4, 5], &[], survivor(id, *term, *index))
+            })
+            .collect();
         let verdict = judge(&survivors, 0).unwrap();
         assert_eq!(verdict.best, best, "{name}");
         assert_eq!(verdict.needs_force(), best != 0, "{name}");
@@ -64,8 +67,8 @@ fn possible_data_loss_depends_on_the_missing_members() {
         ("a change under way, both sides lost", &[1, 4, 5], &[1, 2, 3], &[1], [false, true]),
     ];
     for (name, voters, outgoing, ids, [quorum, lost]) in cases {
-        let survivors = ids.iter().map(|id| of_group(voters, outgoing, survivor(*id, 3, 100)));
-        let survivors: Vec<_> = survivors.collect();
+        let survivors: Vec<_> =
+            ids.iter().map(|id| of_group(voters, outgoing, survivor(*id, 3, 100))).collect();
         let verdict = judge(&survivors, 0).unwrap();
         assert_eq!([verdict.quorum_survives, verdict.may_have_lost], [quorum, lost], "{name}");
         assert!(verdict.missing.iter().all(|id| !ids.contains(id)), "{name}");

@@ -92,8 +92,8 @@ fn append_record(id: Id, line: &[&[u8]], headers: &HeaderMap, body: &[u8], out: 
     let start = out.len();
     out.extend_from_slice(&id.to_le_bytes());
     out.extend_from_slice(&[0; 2]);
-    let pairs = headers.iter();
-    let pairs = pairs.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
+    let pairs =
+        headers.iter().flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
     let mut count = 0_u16;
     for field in line.iter().copied().chain(pairs) {
         // Saturation is harmless: headers that large exceed the frame limit and are rejected.

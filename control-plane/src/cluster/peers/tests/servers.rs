@@ -59,8 +59,7 @@ impl Cluster {
                 gate: Gate::before(nowhere).await,
             });
         }
-        let members = machines.iter();
-        let members = members.map(|machine| member(machine.member, machine.gate.address));
+        let members = machines.iter().map(|machine| member(machine.member, machine.gate.address));
         let listed = watch::Sender::new(Arc::new(members.collect()));
         let mut cluster = Self { pki: pki(), tick, listed, machines, servers: BTreeMap::new() };
         for id in 1..=3 {

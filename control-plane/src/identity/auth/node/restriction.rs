@@ -282,10 +282,8 @@ fn changed_metadata(old: &Value, new: &Value) -> BTreeSet<String> {
 
 /// The keys whose values differ between two JSON objects. Other JSON values count as empty objects.
 fn changed(old: &Value, new: &Value) -> BTreeSet<String> {
-    let maps = [old, new].into_iter().filter_map(Value::as_object);
-    let keys = maps.flat_map(Map::keys);
-    let differing = keys.filter(|key| old.get(key.as_str()) != new.get(key.as_str()));
-    differing.cloned().collect()
+    let keys = [old, new].into_iter().filter_map(Value::as_object).flat_map(Map::keys);
+    keys.filter(|key| old.get(key.as_str()) != new.get(key.as_str())).cloned().collect()
 }
 
 fn refuse(node: &str, what: &str, keys: BTreeSet<String>) -> Allowed {

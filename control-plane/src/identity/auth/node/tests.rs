@@ -30,7 +30,6 @@ fn merge(into: &mut Value, more: Value) {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_node_updates_its_own_object_except_fields_set_by_others() {
     let label = |name: &str| json!({"metadata": {"labels": {name: "true"}}});
     let annotation = |name: &str| json!({"metadata": {"annotations": {name: "x"}}});
@@ -85,7 +84,6 @@ fn a_node_updates_its_own_object_except_fields_set_by_others() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_node_writes_events_for_its_own_pods_and_overwrites_no_others() {
     let event = |host: &str, api: &str, kind: &str, name: &str| {
         object(json!({"apiVersion": "v1", "kind": "Event",
@@ -181,7 +179,6 @@ fn a_node_confirms_pod_deletions_but_starts_none() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_node_has_the_address_of_another_only_on_the_same_machine() {
     let at = |name: &str, address: &str| {
         let addresses = json!([{"type": "InternalIP", "address": address}]);

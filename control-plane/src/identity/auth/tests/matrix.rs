@@ -67,8 +67,7 @@ fn rows() -> Vec<Row> {
     let section = section.split("\n## ").next().unwrap();
     let lines = section.lines().filter(|line| line.starts_with("| "));
     let words = |cell: &str| {
-        let words = cell.split(',').map(|word| word.trim().trim_matches('`'));
-        words.map(str::to_owned).collect()
+        cell.split(',').map(|word| word.trim().trim_matches('`')).map(str::to_owned).collect()
     };
     let rows = lines.skip(1).map(|line| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
@@ -377,12 +376,10 @@ async fn untrusted_callers_get_only_what_the_table_lists() {
     let unstored =
         [Kind::FlowSchema, Kind::PriorityLevelConfiguration, Kind::IPAddress, Kind::ServiceCIDR];
     let stored = Kind::all().filter(|kind| !unstored.contains(kind));
-    let objects = stored.flat_map(|kind| {
-        let owners = owners(kind).into_iter();
-        owners.map(move |owner| object(kind, owner))
-    });
-    let writes = objects.chain([namespace]);
-    let writes = writes.map(|value| Write::create(Object::from_value(value).unwrap()));
+    let objects =
+        stored.flat_map(|kind| owners(kind).into_iter().map(move |owner| object(kind, owner)));
+    let writes =
+        objects.chain([namespace]).map(|value| Write::create(Object::from_value(value).unwrap()));
     server.store().propose(writes.collect()).await.unwrap();
 
     let rows = rows();

@@ -78,8 +78,7 @@ impl Node {
     /// The next active voter after this member in id order, wrapping around.
     pub(in super::super) fn next_voter(&self) -> Option<u64> {
         let own = self.raw.raft.id;
-        let others = self.others().map(|(id, _)| id);
-        others.min_by_key(|id| (*id < own, *id))
+        self.others().map(|(id, _)| id).min_by_key(|id| (*id < own, *id))
     }
 
     /// The other active voters, each with its last replicated index.

@@ -38,6 +38,6 @@ fn the_reference_page_has_every_cause() {
         assert_eq!(format!("{cause:?}"), name);
         format!("\n### {name}\n\n*{}.* {definition}\n", cause.title())
     });
-    let page = INTRODUCTION.to_owned() + &String::from_iter(entries);
+    let page = INTRODUCTION.to_owned() + &entries.into_iter().collect::<String>();
     snapbox::assert_data_eq!(page, snapbox::file!["../../../../../docs/causes.md"].raw());
 }

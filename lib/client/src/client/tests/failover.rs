@@ -125,7 +125,9 @@ async fn servers_without_a_leader_do_not_use_up_the_attempts_of_the_others() {
         let live = Fake::start(H2, |_| ok("{}")).await;
         let (_mute, mute) = mute().await;
         let mut servers = vec![&first.server, &second.server, &mute];
-        servers.extend(has_leader.then_some(&live.server));
+        if has_leader {
+            servers.push(&live.server);
+        }
         let client = client(&servers, Writes::Once);
         let request = Request::get("/version");
         let mut retries = client.begin(&request);
@@ -217,9 +219,12 @@ async fn a_watch_leaves_a_stopped_server_and_lists_nothing_again() {
         format!("{}\n", json!({"type": "ADDED", "object": object}))
     };
     let (eleven, twelve) = (line("11"), line("12"));
-    let first = Fake::start(H2, move |asked| match asked.contains("watch=true") {
-        true => (OPEN, eleven.clone()),
-        false => ok(r#"{"metadata":{"resourceVersion":"10"},"items":[]}"#),
+    let first = Fake::start(H2, move |asked| {
+        if asked.contains("watch=true") {
+            (OPEN, eleven.clone())
+        } else {
+            ok(r#"{"metadata":{"resourceVersion":"10"},"items":[]}"#)
+        }
     })
     .await;
     let second = Fake::start(H2, move |_| (OPEN, twelve.clone())).await;

@@ -34,7 +34,7 @@ fn normalize(value: &mut Value) {
         Value::Object(fields) => {
             fields.retain(|_, field| !field.is_null() && *field != "");
             for (name, field) in fields {
-                let word = field.as_str().filter(|_| BOOLEANS.contains(&name.as_str()));
+                let word = if BOOLEANS.contains(&name.as_str()) { field.as_str() } else { None };
                 match word.map(str::to_ascii_lowercase).as_deref() {
                     Some("y" | "yes" | "on") => *field = true.into(),
                     Some("n" | "no" | "off") => *field = false.into(),

@@ -26,10 +26,12 @@ pub fn estimate(dir: &Path) -> io::Result<u64> {
     let mut bytes = 4 * BLOCK;
     Entry::root(dir)?.walk(&mut |entry @ Entry { meta, .. }| {
         // A hard-linked file is counted once per link.
-        let content = match meta.is_file() {
-            true if sparse::may_have_holes(meta) => Content::of_file(entry.open()?, meta).size(),
-            true => meta.len(),
-            false => 0,
+        let content = if meta.is_file() && sparse::may_have_holes(meta) {
+            Content::of_file(entry.open()?, meta).size()
+        } else if meta.is_file() {
+            meta.len()
+        } else {
+            0
         };
         bytes = bytes.saturating_add(BLOCK + content.next_multiple_of(BLOCK));
         Ok(())

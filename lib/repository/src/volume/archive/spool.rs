@@ -135,7 +135,9 @@ impl Replay {
                 ends.push(ChunkEnd { in_file, in_spool });
                 let is_hole = is_sparse && is_zero == 1 && in_file.is_multiple_of(super::BLOCK);
                 if is_hole && extents.len() < EXTENTS_MAX {
-                    extents.extend((!data.is_empty()).then(|| data.clone()));
+                    if !data.is_empty() {
+                        extents.push_back(data.clone());
+                    }
                     data.start = in_file;
                 }
                 data.end = in_file;

@@ -32,11 +32,12 @@ pub fn unpack(from: impl Read, dir: &Path, space: Space) -> io::Result<Option<Mi
     let mut pending = Pending::default();
     for entry in archive.entries()? {
         let is_first = std::mem::take(&mut is_empty);
-        let mut entry = entry.map_err(|error| match is_first {
-            true => {
+        let mut entry = entry.map_err(|error| {
+            if is_first {
                 io::Error::other(format!("the input is not an uncompressed tar archive: {error}"))
+            } else {
+                error
             }
-            false => error,
         })?;
         if is_verified {
             return Err(io::Error::other(
@@ -85,7 +86,9 @@ fn unpack_entry(
     pending: &mut Pending,
 ) -> io::Result<()> {
     let kind = entry.header().entry_type();
-    if let Some(target) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
+    if let Some(target) = entry.link_name()?
+        && kind.is_hard_link()
+    {
         inside(dir, &target)?;
     }
     if !(kind.is_character_special() || kind.is_block_special() || kind.is_fifo()) {

@@ -188,8 +188,11 @@ fn address(value: &str, url_starts: &[&str]) -> Result<Template, String> {
 }
 
 fn aliases(value: &str) -> Result<Vec<String>, String> {
-    let names = value.split([',', ' ', '\n']).filter(|name| !name.is_empty());
-    let names: Vec<String> = names.map(str::to_ascii_lowercase).collect();
+    let names: Vec<String> = value
+        .split([',', ' ', '\n'])
+        .filter(|name| !name.is_empty())
+        .map(str::to_ascii_lowercase)
+        .collect();
     let is_host = |name: &String| {
         let mut letters = name.strip_prefix("*.").unwrap_or(name).chars();
         letters.all(|c| c.is_ascii_alphanumeric() || ".-".contains(c))

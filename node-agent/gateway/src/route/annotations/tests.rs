@@ -55,8 +55,8 @@ fn read(annotations: &Value) -> (Table, Vec<String>) {
     });
     let warnings = crate::route::warnings(&ingress, &[]).warnings;
     let (table, notes) = build(&[serde_json::from_value(ingress).unwrap()], &[]);
-    let events = BTreeSet::from_iter(notes.iter().map(|note| &note.message));
-    assert_eq!(events, BTreeSet::from_iter(&warnings));
+    let events: BTreeSet<_> = notes.iter().map(|note| &note.message).collect();
+    assert_eq!(events, warnings.iter().collect::<BTreeSet<_>>());
     (table, warnings)
 }
 
@@ -82,7 +82,6 @@ fn supported_annotations_are_documented_and_others_are_reported() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn foreign_annotations_map_to_skiff_settings() {
     let cases = [
         (json!({"proxy-connect-timeout": "5"}), "connect 5s"),

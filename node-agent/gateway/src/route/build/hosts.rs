@@ -89,7 +89,9 @@ impl Builder {
             let is_redirectable = root.is_none_or(|root| {
                 root.ingress != of.owner && root.ingress.namespace == of.owner.namespace
             });
-            if let Some(to) = app_root.filter(|_| is_redirectable) {
+            if let Some(to) = app_root
+                && is_redirectable
+            {
                 self.add_redirect(
                     of,
                     host.clone(),

@@ -53,8 +53,11 @@ impl Cors {
 
     /// As in ingress-nginx, an invalid origin is skipped and the others stay allowed.
     fn set_origins(&mut self, value: &str) -> Result<(), String> {
-        let each = value.split(',').map(str::trim).filter(|one| !one.is_empty());
-        let each = each.map(|one| Box::<str>::from(one.to_ascii_lowercase()));
+        let each = value
+            .split(',')
+            .map(str::trim)
+            .filter(|one| !one.is_empty())
+            .map(|one| Box::<str>::from(one.to_ascii_lowercase()));
         let (valid, invalid): (Vec<_>, Vec<_>) = each.partition(|one| is_origin(one));
         self.origins = valid.iter().all(|one| &**one != "*").then_some(valid);
         match invalid.first() {
@@ -93,7 +96,10 @@ impl Cors {
                     .cloned()
             }
         };
-        let Some(origin) = origin.filter(|_| !self.is_closed) else {
+        if self.is_closed {
+            return false;
+        }
+        let Some(origin) = origin else {
             return false;
         };
         let mut add = |name: HeaderName, value: HeaderValue| added.insert(name, value);

@@ -59,8 +59,7 @@ impl AddressRules {
 }
 
 fn ranges(text: &str) -> Result<Vec<Ipv6Net>, String> {
-    let ranges = text.trim_matches(',').split(',').map(str::trim);
-    let ranges = ranges.map(|text| {
+    let ranges = text.trim_matches(',').split(',').map(str::trim).map(|text| {
         range(text).ok_or_else(|| {
             format!("{text:?} is not a valid CIDR range; expected one like 10.0.0.0/8")
         })

@@ -147,7 +147,9 @@ impl RequestRecord {
         shared.totals.record_response(code, after);
         if let Some(live) = &self.live {
             live.stats.of(self.version).record_response(code, after);
-            if let Some(canary_stats) = live.canary_stats.as_ref().filter(|_| self.is_chosen) {
+            if let Some(canary_stats) = live.canary_stats.as_ref()
+                && self.is_chosen
+            {
                 canary_stats.record_response(self.version, code, after);
             }
         } else {

@@ -88,7 +88,9 @@ fn prepare(
     added: &mut HeaderMap,
 ) -> Result<HeaderMap, LocalResponse> {
     let head = request.head;
-    if let Some(to) = extras.app_root.as_ref().filter(|_| head.uri.path() == "/") {
+    if let Some(to) = extras.app_root.as_ref()
+        && head.uri.path() == "/"
+    {
         return Err(moved(StatusCode::FOUND, to.expand(request)));
     }
     if let Some(cors) = &extras.cors {
@@ -106,7 +108,9 @@ fn prepare(
         let host = host.header(request).filter(|host| Authority::try_from(host.as_bytes()).is_ok());
         overrides.insert(header::HOST, host.ok_or(LocalResponse::Host)?);
     }
-    if let Some(prefix) = extras.prefix.as_ref().filter(|_| request.route.rewrite.is_some()) {
+    if let Some(prefix) = extras.prefix.as_ref()
+        && request.route.rewrite.is_some()
+    {
         overrides.insert("x-forwarded-prefix", prefix.header(request).ok_or(LocalResponse::Path)?);
     }
     Ok(overrides)

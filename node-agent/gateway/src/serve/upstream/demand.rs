@@ -164,7 +164,7 @@ mod tests {
             demand.set_ready(true);
         };
         let (all, ()) = tokio::join!(join_all((0..=HELD_MAX).map(|_| ask())), start);
-        assert_eq!(Vec::from_iter(all.into_iter().flatten()), [BackendError::TooManyHeld]);
+        assert_eq!(all.into_iter().flatten().collect::<Vec<_>>(), [BackendError::TooManyHeld]);
         assert_eq!(demand.traffic(|| false).unwrap().latency_micros, 0);
         demand.set_ready(false);
         assert_eq!(ask().await, Some(BackendError::NoEndpoints));

@@ -30,10 +30,7 @@ impl UserTimeout {
     pub(super) fn set_for_body(&self, body_bytes: Option<u64>) {
         const BUFFERED: u64 = 32 << 10;
         let is_short = body_bytes.is_some_and(|bytes| bytes <= BUFFERED);
-        let timeout_ms = match is_short {
-            true => Self::SHORT_MS,
-            false => Self::LONG_MS,
-        };
+        let timeout_ms = if is_short { Self::SHORT_MS } else { Self::LONG_MS };
         self.0.store(timeout_ms, Ordering::Relaxed);
     }
 }

@@ -47,8 +47,7 @@ fn new_endpoints_are_spared_only_beside_older_ones() {
         ("one is a little ahead", [1005, 1000, 1005], [500..1000, 1100..1900, 500..1000]),
     ];
     for (name, since, expected) in cases {
-        let numbered = (0..).zip(since);
-        let all = numbered.map(|(number, since)| endpoint(number, since));
+        let all = (0..).zip(since).map(|(number, since)| endpoint(number, since));
         let upstream = upstream(all.collect());
         let mut counts = [0; 3];
         for _ in 0..PICKS {

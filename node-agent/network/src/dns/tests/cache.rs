@@ -61,8 +61,7 @@ fn keeps(case: &str, answer: &Answer, seconds: u64) {
     };
     let kept = cache.get(&question(0), at(age)).unwrap();
     let ttls = |answer: &Answer| -> Vec<u32> {
-        let all = answer.answers.iter().chain(&answer.authorities);
-        all.map(|record| record.ttl).collect()
+        answer.answers.iter().chain(&answer.authorities).map(|record| record.ttl).collect()
     };
     let age = u32::try_from(age).unwrap();
     let expected: Vec<u32> = ttls(answer).iter().map(|ttl| ttl - age).collect();

@@ -68,8 +68,7 @@ pub(super) fn is_floating(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool
 }
 
 fn has_floating_label(message: &AddressMessage) -> bool {
-    let mut attributes = message.attributes.iter();
-    attributes.any(
+    message.attributes.iter().any(
         |one| matches!(one, AddressAttribute::Label(label) if label.starts_with(FLOATING_LABEL)),
     )
 }
@@ -155,10 +154,8 @@ pub(super) fn route(
     }
     let range = Cidr::new(to?, header.destination_prefix_length);
     let (gateway, link) = (gateway?, link?);
-    let hop = match device == Some(link) {
-        true => Hop::Tunnel { gateway },
-        false => Hop::Direct { link, gateway },
-    };
+    let hop =
+        if device == Some(link) { Hop::Tunnel { gateway } } else { Hop::Direct { link, gateway } };
     let is_ours = match realm {
         Some(realm) => realm == mark(claim.overlay),
         None => claim.pods.covers(&range),

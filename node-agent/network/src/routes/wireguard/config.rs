@@ -41,8 +41,8 @@ pub(super) struct Update {
 impl Config {
     /// The changes that give the device this key and exactly these peers; `None` if it has them.
     pub(super) fn update(&self, key: &PrivateKey, peers: &Peers) -> Option<Update> {
-        let removed = self.peers.keys().filter(|key| !peers.contains_key(key));
-        let removed = removed.map(|key| (*key, None));
+        let removed =
+            self.peers.keys().filter(|key| !peers.contains_key(key)).map(|key| (*key, None));
         let changed = peers
             .iter()
             .filter(|(key, peer)| self.peers.get(key) != Some(peer))

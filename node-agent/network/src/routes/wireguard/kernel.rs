@@ -87,8 +87,10 @@ impl Connection {
     ) -> io::Result<Vec<Vec<WireguardAttribute>>> {
         let mut message = GenlMessage::from_payload(WireguardMessage { cmd, attributes });
         message.set_resolved_family_id(self.family);
-        let replies = exchange(&self.socket, message, flags)?.into_iter();
-        Ok(replies.map(|reply| reply.payload.attributes).collect())
+        Ok(exchange(&self.socket, message, flags)?
+            .into_iter()
+            .map(|reply| reply.payload.attributes)
+            .collect())
     }
 }
 
@@ -131,15 +133,16 @@ where
 
 /// The attributes of each message of an update.
 pub(super) fn messages(index: u32, update: &Update) -> Vec<Vec<WireguardAttribute>> {
-    let mut own = Vec::from_iter(update.port.map(WireguardAttribute::ListenPort));
+    let mut own: Vec<_> = update.port.map(WireguardAttribute::ListenPort).into_iter().collect();
     let key = update.key.as_ref();
     own.extend(key.map(|key| WireguardAttribute::PrivateKey(key.0)));
     let peers = update.peers.chunks(PEERS_PER_MESSAGE).map(|chunk| {
         let peers = chunk.iter().map(|(key, peer)| encode(*key, peer.as_ref()));
         vec![WireguardAttribute::Peers(peers.collect())]
     });
-    let all = std::iter::once(own).chain(peers);
-    all.filter(|attributes| !attributes.is_empty())
+    std::iter::once(own)
+        .chain(peers)
+        .filter(|attributes| !attributes.is_empty())
         .map(|attributes| [vec![WireguardAttribute::IfIndex(index)], attributes].concat())
         .collect()
 }

@@ -188,25 +188,26 @@ impl Devices {
 /// Gives a device this key and exactly these peers.
 async fn configure(device: &Device, key: &PrivateKey, peers: &Peers) -> io::Result<()> {
     let index = device.index;
-    let found = match device.is_kernel {
-        true => spawn_blocking(move || kernel::get(index)).await??,
-        false => userspace::get(&device.name).await?,
+    let found = if device.is_kernel {
+        spawn_blocking(move || kernel::get(index)).await??
+    } else {
+        userspace::get(&device.name).await?
     };
     let Some(update) = found.update(key, peers) else {
         return Ok(());
     };
     tracing::debug!(changed_peers = update.peers.len(), "configuring WireGuard");
-    match device.is_kernel {
-        true => spawn_blocking(move || kernel::set(index, &update)).await?,
-        false => userspace::set(&device.name, &update).await,
+    if device.is_kernel {
+        spawn_blocking(move || kernel::set(index, &update)).await?
+    } else {
+        userspace::set(&device.name, &update).await
     }
 }
 
 async fn list(netlink: &Handle, prefix: &str) -> Result<Vec<Device>, WireguardError> {
     let links = netlink.link().get().execute();
     let links: Vec<LinkMessage> = links.try_collect().await.map_err(refused("find"))?;
-    let all = links.iter().map(device);
-    Ok(all.filter(|one| one.name.starts_with(prefix)).collect())
+    Ok(links.iter().map(device).filter(|one| one.name.starts_with(prefix)).collect())
 }
 
 fn device(link: &LinkMessage) -> Device {

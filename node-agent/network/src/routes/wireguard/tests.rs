@@ -32,8 +32,7 @@ fn peer(number: u16) -> Peer {
 }
 
 fn peers(numbers: impl IntoIterator<Item = u16>) -> Peers {
-    let all = numbers.into_iter();
-    all.map(|number| (key(number), peer(number))).collect()
+    numbers.into_iter().map(|number| (key(number), peer(number))).collect()
 }
 
 /// The node `nNUMBER`, with the address and range of [`peer`].

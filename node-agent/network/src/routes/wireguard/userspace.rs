@@ -52,8 +52,7 @@ pub(super) async fn start(device: &str) -> Result<(), WireguardError> {
     }
     // It logs errors to standard output.
     let log = String::from_utf8_lossy(&output.stdout);
-    let last = log.lines().last().map(str::to_owned);
-    let why = last.unwrap_or_else(|| output.status.to_string());
+    let why = log.lines().last().map(str::to_owned).unwrap_or_else(|| output.status.to_string());
     Err(WireguardError::Start(io::Error::other(why)))
 }
 

@@ -45,9 +45,10 @@ impl Policies {
     /// Replaces this node's pods.
     pub fn set_own(&mut self, own: OwnPods) {
         // Other pods are needed only while a network policy exists.
-        self.own = match self.is_empty() {
-            true => own.into_iter().filter(|(_, pod)| !pod.host_ports.is_empty()).collect(),
-            false => own,
+        self.own = if self.is_empty() {
+            own.into_iter().filter(|(_, pod)| !pod.host_ports.is_empty()).collect()
+        } else {
+            own
         };
     }
 

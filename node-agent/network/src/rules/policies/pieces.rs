@@ -242,8 +242,8 @@ fn numbers<'a>(
     of: Protocol,
     name: &'a str,
 ) -> impl Iterator<Item = u16> + 'a {
-    let ports = pod.ports.iter();
-    ports
+    pod.ports
+        .iter()
         .filter(move |(this, protocol, _)| &**this == name && *protocol == of)
         .map(|(_, _, number)| *number)
 }
@@ -255,8 +255,9 @@ fn block(side: &str, range: &Cidr, except: &[Cidr]) -> Option<String> {
         return None;
     }
     let holes: Vec<String> = except.iter().filter(v4).map(Cidr::to_string).collect();
-    Some(match holes.is_empty() {
-        true => format!("{side} {range} "),
-        false => format!("{side} {range} {side} != {{ {} }} ", holes.join(", ")),
+    Some(if holes.is_empty() {
+        format!("{side} {range} ")
+    } else {
+        format!("{side} {range} {side} != {{ {} }} ", holes.join(", "))
     })
 }

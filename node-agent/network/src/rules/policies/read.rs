@@ -143,9 +143,10 @@ fn namespace(value: &Value) -> (Arc<str>, Arc<Labels>) {
 }
 
 fn pod(record: PodRecord) -> Pod {
-    let ports = record.ports.into_iter();
-    let ports =
-        ports.filter_map(|port| Some((port.name, Protocol::parse(&port.protocol)?, port.port)));
+    let ports = record
+        .ports
+        .into_iter()
+        .filter_map(|port| Some((port.name, Protocol::parse(&port.protocol)?, port.port)));
     Pod {
         labels: Labels::from_json(Some(&record.labels)),
         address: record.ip.and_then(|ip| ip.parse::<Ipv4Addr>().ok()),
@@ -171,15 +172,13 @@ fn parse_policy(value: Value) -> Result<Policy, String> {
     let types = spec.policy_types.unwrap_or_default();
     let egress = spec.egress.unwrap_or_default();
     // Apply the admission default for `policyTypes` here too, because policies stored by older versions lack it.
-    let about = |of: &str, otherwise: bool| match types.is_empty() {
-        true => otherwise,
-        false => types.iter().any(|one| one == of),
+    let about = |of: &str, otherwise: bool| {
+        if types.is_empty() { otherwise } else { types.iter().any(|one| one == of) }
     };
     let (has_ingress, has_egress) = (about("Ingress", true), about("Egress", !egress.is_empty()));
-    let ingress = spec.ingress.unwrap_or_default().into_iter();
-    let ingress = ingress.map(|one| rule(one.from, one.ports)).collect();
-    let egress = egress.into_iter();
-    let egress = egress.map(|one| rule(one.to, one.ports)).collect();
+    let ingress =
+        spec.ingress.unwrap_or_default().into_iter().map(|one| rule(one.from, one.ports)).collect();
+    let egress = egress.into_iter().map(|one| rule(one.to, one.ports)).collect();
     let (ingress, egress): (Result<_, String>, Result<_, String>) = (ingress, egress);
     Ok(Policy {
         selects: selector(Some(&spec.pod_selector.unwrap_or_default()))?,

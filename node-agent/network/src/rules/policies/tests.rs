@@ -43,8 +43,8 @@ fn lines(policies: &Policies) -> Vec<String> {
     let rules = pieces.chains.iter();
     let rules =
         rules.flat_map(|(name, rules)| rules.iter().map(move |rule| format!("{name}: {rule}")));
-    let elements = pieces.elements.iter();
-    let elements = elements.map(|(slot, value)| format!("{}: {} {value}", slot.set, slot.key));
+    let elements =
+        pieces.elements.iter().map(|(slot, value)| format!("{}: {} {value}", slot.set, slot.key));
     rules.chain(elements).map(|line| line.trim_end().to_owned()).collect()
 }
 

@@ -79,8 +79,10 @@ impl PortBuilder<'_> {
         let Some(ranges) = &balancer.source_ranges else {
             return vec![onward];
         };
-        let allowed = ranges.iter().filter(|range| range.address.is_ipv4());
-        let allowed = allowed.map(|range| format!("ip saddr {range} {onward}"));
+        let allowed = ranges
+            .iter()
+            .filter(|range| range.address.is_ipv4())
+            .map(|range| format!("ip saddr {range} {onward}"));
         allowed.chain(["drop".to_owned()]).collect()
     }
 }

@@ -107,8 +107,7 @@ impl Checks {
 
     /// All values that a sector has had.
     pub(super) fn values_of(&self, sector: usize) -> impl Iterator<Item = u64> {
-        let written = self.targets.iter().filter(move |(_, at)| *at == sector);
-        written.map(|(value, _)| *value).chain([0])
+        self.targets.iter().filter(move |(_, at)| *at == sector).map(|(value, _)| *value).chain([0])
     }
 
     /// Takes what a disk has observed of the latest writes.
@@ -172,8 +171,10 @@ impl Checks {
     ) -> Result<(), Violation> {
         for ((one, ours), (other, theirs)) in copies.iter().zip(copies.iter().skip(1)) {
             let (ours, theirs) = (ours.sectors(), theirs.sectors());
-            let pairs = layer(&ours).iter().zip(layer(&theirs));
-            let pairs = pairs.map(|(ours, theirs)| (undamaged(*ours), undamaged(*theirs)));
+            let pairs = layer(&ours)
+                .iter()
+                .zip(layer(&theirs))
+                .map(|(ours, theirs)| (undamaged(*ours), undamaged(*theirs)));
             for (sector, (ours, theirs)) in pairs.enumerate().filter(|(_, (a, b))| a != b) {
                 let written = self.written[sector];
                 let is_in_flight = placement.writer.is_some()
@@ -218,7 +219,9 @@ impl Volume {
         let Checks { committed, coverage, written, acknowledged, .. } = &mut self.checks;
         written.resize(to_sectors(next.size_bytes), 0);
         acknowledged.resize(written.len(), 0);
-        if let Some(last) = committed.replace(next.clone()).filter(|_| coverage.flushes > 0) {
+        if let Some(last) = committed.replace(next.clone())
+            && coverage.flushes > 0
+        {
             let has_moved = last.primary != next.primary;
             coverage.failovers += u64::from(has_moved && last.writer.is_some());
             coverage.handovers += u64::from(has_moved && last.writer.is_none());

@@ -7,8 +7,10 @@ use crate::protocol::{Area, Checksum, UNMARKED};
 impl Volume {
     /// Damages a sector that holds data. Its checksum must be known, because nothing else could show the damage.
     pub(super) fn damage(&mut self, node: usize) {
-        let Some((image, _)) = self.nodes[node].stored.as_ref().filter(|_| self.has_all_maps)
-        else {
+        if !self.has_all_maps {
+            return;
+        }
+        let Some((image, _)) = self.nodes[node].stored.as_ref() else {
             return;
         };
         let mut files = image.files();
@@ -69,7 +71,7 @@ impl Volume {
     pub fn repairable_damage(&self) -> Option<String> {
         let cached =
             |node: usize| Some(self.nodes[node].stored.as_ref()?.0.sectors().cached.clone());
-        let copies = Vec::from_iter(self.intact().filter_map(cached));
+        let copies: Vec<_> = self.intact().filter_map(cached).collect();
         let count = copies.iter().map(Vec::len).min()?;
         let sector = (0..count).find(|sector| {
             let is_intact = |copy: &Vec<u64>| undamaged(copy[*sector]) == copy[*sector];

@@ -61,7 +61,7 @@ impl Process {
         let placement = self.replica.placement();
         let (version, count) = (placement.version, to_sectors(placement.size_bytes));
         let cached = &self.replica.disk().sectors().cached[..count];
-        let read = Vec::from_iter(cached.iter().copied().map(undamaged));
+        let read: Vec<_> = cached.iter().copied().map(undamaged).collect();
         let mount = self.mount.get_or_insert_with(|| {
             checks.open(version, &read);
             Mount { version, contents: read.clone(), requests: BTreeMap::new(), has_flushed: false }
@@ -85,7 +85,7 @@ impl Volume {
     /// Reads a sector, if the node's pod has the volume.
     fn read_sector(&mut self, node: usize) {
         let is_failing = self.has(node, Fault::FailingDisk);
-        let process = self.nodes[node].process.as_mut().filter(|_| !is_failing);
+        let process = if is_failing { None } else { self.nodes[node].process.as_mut() };
         let Some(Process { replica, mount: Some(mount), .. }) = process else {
             return;
         };

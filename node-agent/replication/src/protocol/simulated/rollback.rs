@@ -60,8 +60,10 @@ impl Volume {
         };
         let lost = witness.files().history.clone();
         let durable = witness.sectors().durable.clone();
-        let values = durable.into_iter().zip(&self.checks.acknowledged);
-        let values = values.map(|(held, acknowledged)| undamaged(held).min(*acknowledged));
+        let values = durable
+            .into_iter()
+            .zip(&self.checks.acknowledged)
+            .map(|(held, acknowledged)| undamaged(held).min(*acknowledged));
         self.rollback = Some(Rollback { node: Some(node), lost, values: values.collect() });
         self.checks.coverage.rollbacks += 1;
         *image.files() = snapshot.files;
@@ -75,7 +77,7 @@ impl Volume {
     /// Another image that is ahead of the snapshot: one that is in sync, if there are any.
     fn witness(&self, snapshot: &Snapshot) -> Option<Image> {
         let is_other = |node: &usize| *node != snapshot.node;
-        let mut nodes = Vec::from_iter(self.intact().filter(is_other));
+        let mut nodes: Vec<_> = self.intact().filter(is_other).collect();
         if nodes.is_empty() {
             nodes.extend((0..self.nodes.len()).filter(is_other));
         }
@@ -100,8 +102,7 @@ impl Volume {
 
     /// Whether a copy that has gone back in time is the primary of this placement.
     pub(super) fn is_led_by_snapshot(&self, placement: &Placement) -> bool {
-        let mut nodes = self.nodes.iter();
-        let primary = nodes.position(|node| node.name == placement.primary);
+        let primary = self.nodes.iter().position(|node| node.name == placement.primary);
         primary.is_some_and(|node| self.is_rolled_back(node))
     }
 

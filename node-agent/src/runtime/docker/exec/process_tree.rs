@@ -22,7 +22,9 @@ pub(super) fn kill_tree(root: u32, container: &str) -> usize {
             if family.contains_key(&pid) || !belongs(pid, root, &family) {
                 continue;
             }
-            if let Some(process) = open(pid, container).filter(|_| belongs(pid, root, &family)) {
+            if let Some(process) = open(pid, container)
+                && belongs(pid, root, &family)
+            {
                 signal(&process, Signal::STOP);
                 family.insert(pid, process);
             }

@@ -75,6 +75,5 @@ pub(super) fn resources(host: Option<&HostConfig>) -> Resources {
 
 /// A container's IP address on any of its networks.
 pub(in super::super) fn ip(networks: Option<&HashMap<String, EndpointSettings>>) -> Option<IpAddr> {
-    let mut networks = networks?.values();
-    networks.find_map(|network| network.ip_address.as_ref()?.parse().ok())
+    networks?.values().find_map(|network| network.ip_address.as_ref()?.parse().ok())
 }

@@ -27,7 +27,7 @@ fn answer(answers: &Answers, line: &str) -> (u16, String) {
     let path = line.split(['?', ' ']).nth(1).unwrap();
     if path.ends_with("/containers/json") {
         let listed = all.iter().map(|(id, (phase, _))| summary(id, phase));
-        return (200, Value::from_iter(listed).to_string());
+        return (200, listed.into_iter().collect::<Value>().to_string());
     }
     let id = path.rsplit('/').nth(1).unwrap();
     let (_, (code, body)) = &all[id];

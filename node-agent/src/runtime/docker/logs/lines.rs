@@ -134,8 +134,9 @@ impl Lines {
     /// Takes the remaining text that has no final newline.
     pub(super) fn rest(&mut self) -> impl Iterator<Item = LogChunk> + use<> {
         let rest = [LogStream::Stdout, LogStream::Stderr]
-            .map(|stream| (stream, self.open.of(stream).text.split()));
-        let rest = rest.into_iter().filter(|(_, text)| !text.is_empty());
+            .map(|stream| (stream, self.open.of(stream).text.split()))
+            .into_iter()
+            .filter(|(_, text)| !text.is_empty());
         rest.map(chunk)
     }
 }

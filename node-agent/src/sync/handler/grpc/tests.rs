@@ -40,8 +40,8 @@ async fn reply(request: Request<Incoming>) -> Result<Response<Body>, Infallible>
             return Ok(answer.body(Full::default().boxed()).unwrap());
         }
     };
-    let trailers =
-        HeaderMap::from_iter([("grpc-status".parse().unwrap(), status.parse().unwrap())]);
+    let trailers: HeaderMap =
+        [("grpc-status".parse().unwrap(), status.parse().unwrap())].into_iter().collect();
     let body = Full::new(Bytes::copy_from_slice(state));
     let body = body.with_trailers(async { Some(Ok(trailers)) });
     Ok(Response::new(body.boxed()))

@@ -54,6 +54,6 @@ fn the_newest_runs_are_kept_within_the_limits() {
         });
         let (kept, _) = within_limits(runs.collect(), Duration::from_secs(retention));
         let ages: Vec<u64> = kept.iter().map(|file| file.age.as_secs()).collect();
-        assert_eq!(ages, Vec::from_iter(0..expected as u64), "{case}");
+        assert_eq!(ages, (0..expected as u64).collect::<Vec<_>>(), "{case}");
     }
 }

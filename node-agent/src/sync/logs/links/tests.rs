@@ -19,9 +19,10 @@ fn wanted(runs: &[(&str, u32)]) -> Wanted {
 /// The links below a directory, relative to it.
 fn links_below(dir: &Path) -> Vec<String> {
     let pods = entries(&dir.join("pods")).flat_map(|pod| entries(&pod));
-    let all = entries(&dir.join("containers")).chain(pods.flat_map(|one| entries(&one)));
-    let names = all.map(|path| path.strip_prefix(dir).unwrap().display().to_string());
-    BTreeSet::from_iter(names).into_iter().collect()
+    let names = entries(&dir.join("containers"))
+        .chain(pods.flat_map(|one| entries(&one)))
+        .map(|path| path.strip_prefix(dir).unwrap().display().to_string());
+    names.into_iter().collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 #[test]

@@ -110,9 +110,10 @@ async fn the_last_state_is_that_of_the_removed_run() {
             exit_and_be_seen(&rig, code).await;
         }
         rig.stop_agent();
-        match keeps_older {
-            true => remove_newest(&rig).await,
-            false => remove_containers(&rig).await,
+        if keeps_older {
+            remove_newest(&rig).await
+        } else {
+            remove_containers(&rig).await
         }
         rig.restart_agent();
         rig.after(A_WHILE).await;

@@ -21,8 +21,8 @@ async fn running(policy: &str) -> (Rig, Value) {
 
 fn why_unready(rig: &Rig) -> Value {
     let conditions = rig.status("web")["conditions"].take();
-    let mut conditions = conditions.as_array().unwrap().iter();
-    conditions.find(|one| one["type"] == "Ready").unwrap()["reason"].clone()
+    conditions.as_array().unwrap().iter().find(|one| one["type"] == "Ready").unwrap()["reason"]
+        .clone()
 }
 
 #[tokio::test(start_paused = true)]

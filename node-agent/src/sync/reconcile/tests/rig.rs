@@ -449,8 +449,8 @@ impl Rig {
     pub(super) fn message_files(&self, name: &str) -> Vec<String> {
         let dir = Volumes::new(self.dir.path()).message_file(&format!("uid-{name}"), "a", 0);
         let files = std::fs::read_dir(dir.parent().unwrap()).unwrap();
-        let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-        let mut names: Vec<String> = names.collect();
+        let mut names: Vec<String> =
+            files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
         names
     }

@@ -141,19 +141,21 @@ fn specs() -> impl Strategy<Value = Value> {
     let text = || prop::sample::select(vec!["x", "y"]);
     let map = || prop::collection::btree_map("[ab]", text(), 0..3);
     let env = prop::collection::btree_map("[AB]", text(), 0..3).prop_map(|all| {
-        let all = all.into_iter();
-        all.map(|(name, value)| json!({"name": name, "value": value})).collect::<Value>()
+        all.into_iter()
+            .map(|(name, value)| json!({"name": name, "value": value}))
+            .collect::<Value>()
     });
     let container = (env, prop::collection::vec(text(), 0..3));
     let containers = prop::collection::btree_map("[ab]", container, 0..3).prop_map(|all| {
-        let all = all.into_iter();
-        all.map(|(name, (env, args))| json!({"name": name, "env": env, "args": args}))
+        all.into_iter()
+            .map(|(name, (env, args))| json!({"name": name, "env": env, "args": args}))
             .collect::<Value>()
     });
     let source = prop::sample::select(vec!["emptyDir", "secret", "hostPath"]);
     let volumes = prop::collection::btree_map("[ab]", (source, map()), 0..3).prop_map(|all| {
-        let all = all.into_iter();
-        all.map(|(name, (source, map))| json!({"name": name, source: map})).collect::<Value>()
+        all.into_iter()
+            .map(|(name, (source, map))| json!({"name": name, source: map}))
+            .collect::<Value>()
     });
     let selector = map().prop_map(|map| json!(map));
     let field = |name: &'static str, value: BoxedStrategy<Value>| {

@@ -40,8 +40,7 @@ impl Case<'_> {
     }
 
     fn production_has_its_name(&self) -> Check {
-        let answers = self.seen.visits.iter().chain(&self.seen.answers);
-        let mut servers = answers.flatten();
+        let mut servers = self.seen.visits.iter().chain(&self.seen.answers).flatten();
         if let Some(other) = servers.find(|one| one.namespace != Namespace::Production) {
             return Err(format!("production's name is answered by {other:?}"));
         }
@@ -78,7 +77,7 @@ impl Case<'_> {
         require(!is_back || missing == 0, || {
             format!("{missing} orders from before the migration have not come back")
         })?;
-        let lost = Vec::from_iter(self.seen.lost_orders.iter().flatten());
+        let lost: Vec<_> = self.seen.lost_orders.iter().flatten().collect();
         require(lost.is_empty() || self.before.may_lose_orders, || {
             format!("{} orders are lost, such as {}", lost.len(), lost[0])
         })
@@ -113,8 +112,7 @@ impl Case<'_> {
 
     /// The current release's program for a service, and what commands may have left.
     fn permitted(&self, current: Program) -> BTreeSet<Program> {
-        let leftovers = self.after.leftovers.iter().copied();
-        leftovers.chain([current]).collect()
+        self.after.leftovers.iter().copied().chain([current]).collect()
     }
 
     fn the_right_version_serves(&self) -> Check {
@@ -165,7 +163,7 @@ impl Case<'_> {
             || is_out(self.before)
             || is_out(self.after);
         let visits = &self.seen.visits;
-        let failures = Vec::from_iter(visits.iter().filter_map(|one| one.as_ref().err()));
+        let failures: Vec<_> = visits.iter().filter_map(|one| one.as_ref().err()).collect();
         require(failures.is_empty() || is_excused, || {
             let count = failures.len();
             format!("{count} of {} requests failed: {}", visits.len(), failures[0])
@@ -176,18 +174,17 @@ impl Case<'_> {
         let step = self.intent.step;
         let endings = &self.report.endings;
         let entries = self.before.new_entries(record);
-        let outcomes = Vec::from_iter(entries.map(|one| one.outcome));
+        let outcomes: Vec<_> = entries.map(|one| one.outcome).collect();
         let count = |outcome| outcomes.iter().filter(|one| **one == outcome).count();
         let has_effect = |one: &&Ending| self.before.has_taken_effect(**one, record);
         let effective = endings.iter().filter(has_effect).count();
         let is_complete = outcomes.len() == endings.len()
             && (endings == &[Ending::Killed]
                 || (count(Outcome::TakenBack) > 0) == endings.contains(&Ending::TakenBack));
-        let is_true = match step.is_attempt() {
-            true => {
-                count(Outcome::Succeeded) == effective && (is_complete || self.report.had_fault)
-            }
-            false => outcomes.is_empty() || step == Step::Undo,
+        let is_true = if step.is_attempt() {
+            count(Outcome::Succeeded) == effective && (is_complete || self.report.had_fault)
+        } else {
+            outcomes.is_empty() || step == Step::Undo
         };
         require(is_true && count(Outcome::Running) == 0, || {
             format!("the record has {outcomes:?} for commands that ended as {endings:?}")
@@ -207,8 +204,7 @@ impl Case<'_> {
         require(record.state == state, || {
             format!("the record says {:?}, not {state:?}", record.state)
         })?;
-        let mut entries = record.items.iter();
-        let current = entries.find(|one| Some(one.number) == record.current);
+        let current = record.items.iter().find(|one| Some(one.number) == record.current);
         let version = self.after.current().web.version;
         require(current.is_some_and(|one| one.source.version == Some(version)), || {
             format!("the current release is {current:?}, not one of {version:?}")

@@ -119,10 +119,17 @@ fn replacements(old: &Value) -> Vec<Value> {
 }
 
 fn children<'v>(pointer: &str, value: &'v Value) -> Vec<(String, &'v Value)> {
-    let fields = value.as_object().into_iter().flatten();
-    let fields = fields.map(|(name, field)| (name.replace('~', "~0").replace('/', "~1"), field));
-    let items = value.as_array().into_iter().flatten().enumerate();
-    let items = items.map(|(index, item)| (index.to_string(), item));
+    let fields = value
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, field)| (name.replace('~', "~0").replace('/', "~1"), field));
+    let items = value
+        .as_array()
+        .into_iter()
+        .flatten()
+        .enumerate()
+        .map(|(index, item)| (index.to_string(), item));
     fields.chain(items).map(|(name, child)| (format!("{pointer}/{name}"), child)).collect()
 }
 

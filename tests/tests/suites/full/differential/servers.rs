@@ -125,9 +125,10 @@ impl Servers {
         let (prefix, resources) = client.resources(object["apiVersion"].as_str()?);
         let resource = resources.iter().find(|one| one["kind"] == object["kind"])?;
         let plural = text(&resource["name"]);
-        Some(match resource["namespaced"] == true {
-            true => format!("{prefix}/namespaces/{namespace}/{plural}"),
-            false => format!("{prefix}/{plural}"),
+        Some(if resource["namespaced"] == true {
+            format!("{prefix}/namespaces/{namespace}/{plural}")
+        } else {
+            format!("{prefix}/{plural}")
         })
     }
 

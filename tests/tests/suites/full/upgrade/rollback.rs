@@ -55,7 +55,7 @@ fn traffic_with_a_project(site: &Site) -> Traffic {
 
 fn upgrade_and_roll_back() -> Site {
     // Only machines with their own disks have the devices that replicated volumes need.
-    let disks = Vec::from_iter((0..3).map(|_| Disk::new(DISK_MB)));
+    let disks: Vec<_> = (0..3).map(|_| Disk::new(DISK_MB)).collect();
     let machines = Machines::boot_first(Hosts::new(3), 3, disks);
     let site = with_binary(&installed("release-0.3.0/skiff"), || Site::install_on(machines));
     let old = build_id(&site, "skiff");

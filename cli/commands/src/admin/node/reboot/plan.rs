@@ -192,9 +192,10 @@ impl Snapshot {
             let budget = full_name(object);
             let node = node.to_owned();
             // Surplus pods, such as the replacements from the previous reboot, may yet leave this node.
-            Some(match is_current && expected < needed && pods.len() <= expected {
-                true => Obstacle::Permanent(Refusal::Budget { budget, node }),
-                false => Obstacle::Budget { budget, node },
+            Some(if is_current && expected < needed && pods.len() <= expected {
+                Obstacle::Permanent(Refusal::Budget { budget, node })
+            } else {
+                Obstacle::Budget { budget, node }
             })
         })
     }

@@ -88,8 +88,7 @@ fn only_servers_must_be_upgraded_before_a_confirmation() {
 /// Parses builds such as `amd64=a arm64=b`.
 fn builds(text: &str) -> BTreeMap<String, String> {
     let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-    let owned = pairs.map(|(architecture, id)| (architecture.to_owned(), id.to_owned()));
-    owned.collect()
+    pairs.map(|(architecture, id)| (architecture.to_owned(), id.to_owned())).collect()
 }
 
 /// An upgrade that its first build identifies. A lone id is what a leader of version 0.1.0 records.

@@ -26,7 +26,7 @@ fn mutation(expression: &str) -> Value {
 }
 
 fn policy(name: &str, expressions: &[&str], more: Value) -> Value {
-    let mutations = Vec::from_iter(expressions.iter().map(|one| mutation(one)));
+    let mutations: Vec<_> = expressions.iter().map(|one| mutation(one)).collect();
     let policy = json!({"apiVersion": API, "kind": "MutatingAdmissionPolicy", "metadata": {"name": name},
         "spec": {"matchConstraints": {"resourceRules": rules("*")}, "reinvocationPolicy": "Never", "mutations": mutations}});
     patch::apply(Dialect::Merge, Type::any(), policy, json!({"spec": more})).unwrap()
@@ -117,7 +117,7 @@ fn conditions_variables_parameters_and_the_failure_policy_apply() {
         (vec![label("object.typo"), append('b')], json!({"failurePolicy": "Ignore"}), r#""trace":"0b""#),
     ];
     for (expressions, more, words) in cases {
-        let found = outcome(&Vec::from_iter(expressions.iter().map(String::as_str)), more);
+        let found = outcome(&expressions.iter().map(String::as_str).collect::<Vec<_>>(), more);
         assert!(found.contains(words), "{expressions:?}: {found}");
     }
 }

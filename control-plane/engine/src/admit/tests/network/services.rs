@@ -10,7 +10,6 @@ fn addressed(of: &str) -> Object {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_service_gets_kubernetes_defaults() {
     let spec = stored(Kind::Service, service()).to_value()["spec"].clone();
     assert_eq!(

@@ -61,9 +61,10 @@ impl Type {
             causes.push(format!("and {omitted} more"));
         }
         let listed = format!("{}: {}", self.waiting.1, causes.join(", "));
-        let (status, (reason, message)) = match causes.is_empty() {
-            true => ("False", self.done),
-            false => ("True", (self.waiting.0, listed.as_str())),
+        let (status, (reason, message)) = if causes.is_empty() {
+            ("False", self.done)
+        } else {
+            ("True", (self.waiting.0, listed.as_str()))
         };
         condition::set(stored, &Condition { kind: self.name, status, reason, message }, now);
     }

@@ -144,7 +144,7 @@ fn resolve<'a>(
         ));
     }
     if wanted.is_empty() {
-        let default = pools.get_key_value(DEFAULT_POOL).filter(|_| name.is_empty());
+        let default = if name.is_empty() { pools.get_key_value(DEFAULT_POOL) } else { None };
         return Ok(pool.or(default).map_or(Request::Nodes, any));
     }
     let address = floating::parse_address(wanted);

@@ -161,7 +161,9 @@ fn warn_unheld(address: Ipv4Addr, purpose: Purpose<'_>, hosts: &[Host<'_>], out:
          with --address-hook."
     );
     // The first server starts before the first agent.
-    if let Some(about) = about.filter(|_| !hosts.is_empty()) {
+    if let Some(about) = about
+        && !hosts.is_empty()
+    {
         out.warn(about, "NoNodeForAddress", &message);
     }
 }

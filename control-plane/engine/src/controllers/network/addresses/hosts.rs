@@ -66,7 +66,7 @@ pub(super) fn read<'a>(state: &'a State, seen: &'a Observations) -> Vec<Host<'a>
             presence: presence(object, view, seen.heartbeats.heartbeat_age(name)),
         })
     };
-    let mut hosts = Vec::from_iter(state.list(Kind::Node, None).filter_map(host));
+    let mut hosts: Vec<_> = state.list(Kind::Node, None).filter_map(host).collect();
     let mut claims = BTreeMap::<Ipv4Addr, usize>::new();
     for address in hosts.iter().flat_map(Host::addresses) {
         *claims.entry(address).or_default() += 1;

@@ -26,13 +26,18 @@ type Port<'a> = (u16, &'a str);
 
 /// The entries of `ports` in a Service's spec, or in an entry of its status.
 fn ports_of(spec: &ServiceSpec) -> BTreeSet<Port<'_>> {
-    let all = spec.ports().iter();
-    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol()))).collect()
+    spec.ports()
+        .iter()
+        .filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
+        .collect()
 }
 
 fn served_ports(entry: &LoadBalancerIngress) -> BTreeSet<Port<'_>> {
-    let all = entry.ports().iter();
-    all.filter_map(|port| Some((port.port().try_into().ok()?, port.protocol()))).collect()
+    entry
+        .ports()
+        .iter()
+        .filter_map(|port| Some((port.port().try_into().ok()?, port.protocol())))
+        .collect()
 }
 
 /// Writes the statuses of the Services that are served on the nodes' own addresses, oldest first.
@@ -66,8 +71,8 @@ pub(super) fn publish(
             let Some(address) = host.addresses().next().filter(|_| is_usable) else {
                 continue;
             };
-            let before =
-                BTreeSet::from_iter(host.addresses().flat_map(|own| served_at(service, own)));
+            let before: BTreeSet<_> =
+                host.addresses().flat_map(|own| served_at(service, own)).collect();
             let mut ports = free.clone();
             match host.report {
                 Some(report) if !report.is_supported || is_copy && !host.has_gateway() => continue,
@@ -144,15 +149,15 @@ fn cluster_conflict(
             others.find(|one| one.service().is_some_and(|it| it.node_ports.contains(&port.0)));
         other.map(|other| other.key())
     };
-    let owner = owners.get(&port).copied().filter(|owner| *owner != key);
-    let other = owner.or_else(by_node_port)?;
+    let other = owners.get(&port).copied().filter(|owner| *owner != key).or_else(by_node_port)?;
     // Everyone who may read this namespace sees the message.
-    Some(match other.namespace == key.namespace {
-        true => format!("used by the Service {}/{}", other.namespace, other.name),
-        false => format!(
+    Some(if other.namespace == key.namespace {
+        format!("used by the Service {}/{}", other.namespace, other.name)
+    } else {
+        format!(
             "used by a Service in another namespace, which an administrator finds with `skiff get services -A | grep -w {}`",
             port.0
-        ),
+        )
     })
 }
 
@@ -170,8 +175,7 @@ fn user(state: &State, host: &Host<'_>, report: &Report, port: Port<'_>) -> Opti
 }
 
 fn served_at<'a>(service: &'a Balanced<'_>, address: Ipv4Addr) -> BTreeSet<Port<'a>> {
-    let mut entries = service.ingress().iter();
-    let entry = entries.find(|entry| entry.ip().parse() == Ok(address));
+    let entry = service.ingress().iter().find(|entry| entry.ip().parse() == Ok(address));
     entry.map(served_ports).unwrap_or_default()
 }
 
@@ -188,14 +192,10 @@ fn conflict(service: &Balanced<'_>, (number, protocol): Port<'_>, why: &str, out
 
 fn named(nodes: &[&str]) -> String {
     let first = nodes.get(..NAMES_MAX).unwrap_or(nodes).join(", ");
-    match nodes.len() > NAMES_MAX {
-        true => format!("{first} and other nodes"),
-        false => first,
-    }
+    if nodes.len() > NAMES_MAX { format!("{first} and other nodes") } else { first }
 }
 
 fn entry((address, ports): (&Ipv4Addr, &BTreeSet<Port<'_>>)) -> Value {
-    let ports = ports.iter();
-    let ports = ports.map(|(port, protocol)| json!({"port": port, "protocol": protocol}));
+    let ports = ports.iter().map(|(port, protocol)| json!({"port": port, "protocol": protocol}));
     json!({"ip": address.to_string(), "ipMode": "VIP", "ports": ports.collect::<Vec<_>>()})
 }

@@ -67,8 +67,12 @@ fn fill(
         members.iter().map(|member| (member.pod.meta().uid.as_str(), member)).collect();
     let mut filled: Vec<(Option<usize>, Vec<Value>)> = Vec::new();
     for index in group_slices {
-        let old = slices.get(*index).map(|slice| slice.get::<EndpointSlice>().endpoints_json());
-        let old = old.and_then(Value::as_array).into_iter().flatten();
+        let old = slices
+            .get(*index)
+            .map(|slice| slice.get::<EndpointSlice>().endpoints_json())
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
         let kept = old.filter_map(|endpoint| {
             let uid = Endpoint::of(endpoint).target_ref().uid_opt()?;
             waiting.remove(uid).map(wire)
@@ -89,8 +93,7 @@ fn fill(
         filled.push((None, rest.by_ref().take(SLICE_MAX).collect()));
     }
     let content = |endpoints| SliceContent { ports: ports.clone(), endpoints };
-    let filled = filled.into_iter();
-    filled.map(|(index, endpoints)| (index, content(endpoints))).collect()
+    filled.into_iter().map(|(index, endpoints)| (index, content(endpoints))).collect()
 }
 
 fn wire(member: &Member<'_>) -> Value {

@@ -150,8 +150,7 @@ fn member<'a>(
 
 /// Resolves a Service's ports for one pod. Named ports that the pod does not declare are skipped.
 fn ports(spec: &ServiceSpec, pod: Option<&PodView>) -> Vec<Port> {
-    let ports = spec.ports().iter();
-    ports.filter_map(|port| resolve(port, pod)).collect()
+    spec.ports().iter().filter_map(|port| resolve(port, pod)).collect()
 }
 
 fn resolve(port: &ServicePort, pod: Option<&PodView>) -> Option<Port> {
@@ -159,9 +158,8 @@ fn resolve(port: &ServicePort, pod: Option<&PodView>) -> Option<Port> {
     let number = |value: &Value| u16::try_from(value.as_u64()?).ok().filter(|n| *n != 0);
     let number = match port.target_port().as_str() {
         Some(name) if !name.is_empty() => {
-            let named = pod.into_iter().flat_map(|pod| &pod.named_ports);
-            let mut found = named.filter(|one| *one.0 == *name && *one.2 == *protocol);
-            Some(found.next()?.1)
+            let mut named = pod.into_iter().flat_map(|pod| &pod.named_ports);
+            Some(named.find(|one| *one.0 == *name && *one.2 == *protocol)?.1)
         }
         Some(_) | None => number(port.target_port()).or_else(|| number(port.port_json())),
     };

@@ -64,8 +64,11 @@ fn spell(slice: &Object) -> String {
 fn spell_endpoint(endpoint: &Value) -> String {
     let conditions = &endpoint["conditions"];
     let flags = [("ready", 'r'), ("serving", 's'), ("terminating", 't')];
-    let flags = flags.iter().filter(|(field, _)| conditions[field] == true);
-    let flags: String = flags.map(|(_, letter)| letter).collect();
+    let flags: String = flags
+        .iter()
+        .filter(|(field, _)| conditions[field] == true)
+        .map(|(_, letter)| letter)
+        .collect();
     let hostname = endpoint["hostname"].as_str().map(|name| format!("/{name}"));
     format!(
         "{}@{}+{flags}{}",
@@ -81,8 +84,11 @@ fn endpoints_of(world: &World) -> String {
     Kind::Endpoints.schema().conform(&mut object.clone()).unwrap();
     let ips = |field: &str| {
         let subsets = object["subsets"].as_array().cloned().unwrap_or_default();
-        let all = subsets.iter().flat_map(|subset| subset[field].as_array().cloned());
-        let ips = all.flatten().map(|at| at["ip"].as_str().unwrap().to_owned());
+        let ips = subsets
+            .iter()
+            .flat_map(|subset| subset[field].as_array().cloned())
+            .flatten()
+            .map(|at| at["ip"].as_str().unwrap().to_owned());
         ips.collect::<Vec<_>>().join(" ")
     };
     format!("{} | {}", ips("addresses"), ips("notReadyAddresses"))

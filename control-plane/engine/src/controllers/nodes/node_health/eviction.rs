@@ -91,8 +91,7 @@ pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<M
         added: Some(now),
     };
     let pods = state.pods_on(node).filter(|pod| is_running(pod));
-    let ends = pods.filter_map(|pod| due(pod, std::slice::from_ref(&taint), Duration::MAX, now));
-    ends.min()
+    pods.filter_map(|pod| due(pod, std::slice::from_ref(&taint), Duration::MAX, now)).min()
 }
 
 /// The node's `NoExecute` taints. If the node's failure is in doubt, omits the not-ready and unreachable taints.
@@ -110,7 +109,10 @@ pub(super) fn is_running(pod: &Object) -> bool {
 /// When a pod must be evicted: the earliest time at which it no longer tolerates one of the taints. `None` if it
 /// tolerates them forever or is already terminating.
 fn due(pod: &Object, taints: &[Taint], heartbeat_age: Duration, now: Millis) -> Option<Millis> {
-    let view = pod.pod().filter(|_| pod.meta().deletion.is_none())?;
+    let view = pod.pod()?;
+    if pod.meta().deletion.is_some() {
+        return None;
+    }
     let due = |taint: &Taint| {
         let (tolerated, by_heartbeat) = match &*taint.key {
             NOT_READY => (view.stays_unready?, now),

@@ -48,8 +48,10 @@ pub(super) fn reconcile(
         let name = &updated.node.key().name;
         let group = failures.failure_group(name);
         let replaced = !group.is_some_and(|group: FailureGroup| group.is_suspicious());
-        let pods = state.pods_on(name).filter(|pod| is_running(pod));
-        let pods = pods.filter(|pod| !is_full || pod.pod().is_some_and(|view| view.stranded));
+        let pods = state
+            .pods_on(name)
+            .filter(|pod| is_running(pod))
+            .filter(|pod| !is_full || pod.pod().is_some_and(|view| view.stranded));
         for pod in pods.filter(|pod| !evicted.contains(pod.key())) {
             let due = unready_since.map(|since| since.after(unready_timeout(pod)));
             if let Some(due) = due.filter(|due| *due > failures.now) {

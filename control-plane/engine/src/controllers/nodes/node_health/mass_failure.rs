@@ -103,8 +103,8 @@ mod tests {
             ("one that fell long before others are late", 3, &[-100], 2, false),
         ];
         for (name, nodes, seconds, late, expected) in cases {
-            let since = seconds.iter().enumerate();
-            let since = since.map(|(n, s)| (format!("n{n}").into(), Millis(s * 1000)));
+            let since =
+                seconds.iter().enumerate().map(|(n, s)| (format!("n{n}").into(), Millis(s * 1000)));
             let mut fallen = NodeFailures {
                 nodes,
                 since: since.collect(),

@@ -130,10 +130,7 @@ impl GraceMonitor {
     /// addresses that responded to each witness (pinging node), and omits witnesses that could not be contacted.
     pub fn conclude(&mut self, round: ProbeRound, replies: &Pings) -> Option<Write> {
         let failures = self.0.entry(round.node.key().name.clone()).or_default();
-        *failures = match round.has_failed(replies) {
-            true => failures.saturating_add(1),
-            false => 0,
-        };
+        *failures = if round.has_failed(replies) { failures.saturating_add(1) } else { 0 };
         let mut probes = round.probes.clone();
         probes.failed = *failures >= FAILURE_THRESHOLD;
         for (witness, asked) in &round.requests {
@@ -182,9 +179,12 @@ impl ProbeRound {
         let bridges: BTreeMap<String, Ipv4Addr> = witnesses
             .map(|(witness, bridge): (&str, Ipv4Addr)| (witness.to_owned(), bridge))
             .collect();
-        let pods = state.pods_on(name).filter(|pod| is_running(pod));
-        let pods = pods.filter_map(|pod| ipv4(pod.pod()?.ip?));
-        let pods = pods.filter(|pod| target.is_pod(*pod)).take(PODS_TRIED);
+        let pods = state
+            .pods_on(name)
+            .filter(|pod| is_running(pod))
+            .filter_map(|pod| ipv4(pod.pod()?.ip?))
+            .filter(|pod| target.is_pod(*pod))
+            .take(PODS_TRIED);
         let hosts = bridges.values().copied().chain([target.bridge()]);
         let all: BTreeSet<Ipv4Addr> = pods.chain(hosts).chain(target.host).collect();
         let request = |witness: &String| {

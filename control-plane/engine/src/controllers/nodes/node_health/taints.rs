@@ -153,8 +153,7 @@ fn cordon_and_disk_taints(node: &Draft) -> impl Iterator<Item = (&'static str, E
     let has_pressure = node.value.is("DiskPressure");
     let known =
         [(CORDONED, node.get::<Node>().spec().unschedulable()), (DISK_PRESSURE, has_pressure)];
-    let held = known.into_iter().filter(|(_, holds)| *holds);
-    held.map(|(key, _)| (key, Effect::NoSchedule))
+    known.into_iter().filter(|(_, holds)| *holds).map(|(key, _)| (key, Effect::NoSchedule))
 }
 
 fn is(taint: &Taint, key: &str, effect: Effect) -> bool {

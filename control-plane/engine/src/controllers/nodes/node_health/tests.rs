@@ -89,8 +89,7 @@ fn leaving(world: &World) -> Vec<String> {
 
 /// The names of the pods that are marked as lost and are therefore replaced.
 fn lost(world: &World) -> Vec<String> {
-    let pods = world.list(Kind::Pod).into_iter();
-    let pods = pods.filter(|pod| pod.pod().unwrap().lost);
+    let pods = world.list(Kind::Pod).into_iter().filter(|pod| pod.pod().unwrap().lost);
     pods.map(|pod| pod.key().name.to_string()).collect()
 }
 
@@ -99,8 +98,7 @@ fn miss_heartbeats(world: &mut World, nodes: &[&str], seconds: u64) {
     let silence = Duration::from_secs(seconds);
     world.now = world.now.after(silence);
     let silences: Vec<_> = nodes.iter().map(|name| (*name, seconds * 1000)).collect();
-    let others = ["n1", "n2", "n3"].into_iter();
-    let others = others.filter(|name| !nodes.contains(name));
+    let others = ["n1", "n2", "n3"].into_iter().filter(|name| !nodes.contains(name));
     let all: Vec<_> = others.map(|name| (name, 0)).chain(silences).collect();
     hear(world, &all);
 }
@@ -270,8 +268,11 @@ fn nodes_that_join_together_are_not_a_mass_failure() {
         world.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}));
     }
     pass(&mut world, &[]);
-    let events = world.list(Kind::Event).into_iter();
-    let said: Vec<_> = events.map(|event| event.to_value()["message"].clone()).collect();
+    let said: Vec<_> = world
+        .list(Kind::Event)
+        .into_iter()
+        .map(|event| event.to_value()["message"].clone())
+        .collect();
     assert_eq!(said, [Value::Null; 0]);
 }
 

@@ -58,9 +58,10 @@ impl<'a> Volume<'a> {
             pod.meta().deletion.is_some_and(|deletion| is_over(deletion.due))
                 && self.is_given_up(pod, old)
         };
-        let may_move = match self.is_used_on(old) {
-            true => self.users.iter().all(|(pod, node)| node != old || has_left(pod)),
-            false => !self.users.is_empty() && self.is_unready(old, Effect::NoExecute),
+        let may_move = if self.is_used_on(old) {
+            self.users.iter().all(|(pod, node)| node != old || has_left(pod))
+        } else {
+            !self.users.is_empty() && self.is_unready(old, Effect::NoExecute)
         };
         let (node, report) = may_move.then(|| self.successor())??;
         let next = self.placement().promote(node, report)?;

@@ -46,10 +46,8 @@ impl<'a> Volume<'a> {
     /// Whether a copy that is recorded as in sync has gone back in time. A primary that answers checks the others itself.
     pub(super) fn is_rolled_back(&self, node: &str) -> bool {
         let primary = &self.placement().primary;
-        let is_at_rest = match node == primary {
-            true => !self.is_written(),
-            false => self.report(primary).is_none(),
-        };
+        let is_at_rest =
+            if node == primary { !self.is_written() } else { self.report(primary).is_none() };
         is_at_rest && self.current_report(node).is_some() && self.newer_copy(node).is_some()
     }
 

@@ -79,7 +79,6 @@ impl<'a> Nodes<'a> {
     }
 
     fn on(&self, node: &str) -> impl Iterator<Item = (&String, &(Option<Key>, Placement))> {
-        let all = self.images.iter();
-        all.filter(move |(_, (_, placement))| placement.copies.contains_key(node))
+        self.images.iter().filter(move |(_, (_, placement))| placement.copies.contains_key(node))
     }
 }

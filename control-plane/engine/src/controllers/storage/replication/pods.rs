@@ -98,10 +98,7 @@ impl<'a> Volume<'a> {
             .iter()
             .filter(|verdict| verdict.unfit.iter().all(|why| *why == Unfit::NoCopy))
             .map(|verdict| &*verdict.node)
-            .filter(|node| match has_copy(node) {
-                true => self.is_viable(node),
-                false => is_possible(node),
-            });
+            .filter(|node| if has_copy(node) { self.is_viable(node) } else { is_possible(node) });
         // All volumes of the pod choose alike, and so meet on one node.
         let best = fitting.min_by_key(|node| Reverse(nodes.copies_of(node, &claims)))?;
         (!has_copy(best)).then(|| best.to_owned())
@@ -125,8 +122,7 @@ impl<'a> Volume<'a> {
 
     /// The pod whose constraints a new copy should meet.
     pub(super) fn pod(&self) -> Option<&'a Object> {
-        let first = self.users.first().map(|(pod, _)| *pod);
-        first.or_else(|| self.unschedulable_pod())
+        self.users.first().map(|(pod, _)| *pod).or_else(|| self.unschedulable_pod())
     }
 }
 
@@ -138,8 +134,9 @@ fn has_other_copies(state: &State, pod: &Object, node: &str) -> bool {
 
 /// The built-in workload that would replace the pod.
 fn workload(state: &State, pod: &Object) -> Option<Value> {
-    let mut kinds = [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job].into_iter();
-    let owner = kinds.find_map(|kind| controller_key(pod, kind))?;
+    let owner = [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job]
+        .into_iter()
+        .find_map(|kind| controller_key(pod, kind))?;
     state.get(&owner).map(Object::to_value)
 }
 
@@ -148,7 +145,9 @@ fn pin(state: &State, pod: &Object, node: &str) -> Option<String> {
     let value = pod.parse::<Pod>();
     let namespace = &pod.key().namespace;
     let exclusive = ExclusiveData::of(state, namespace, &value);
-    if let Some(data) = exclusive.unreplicated().filter(|_| !is_fenced(pod)) {
+    if let Some(data) = exclusive.unreplicated()
+        && !is_fenced(pod)
+    {
         return Some(format!("it also writes to {data}, which is not replicated"));
     }
     if pod.meta().deletion.is_some() {

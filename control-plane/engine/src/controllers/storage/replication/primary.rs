@@ -49,11 +49,14 @@ impl Volume<'_> {
     /// The nodes that could have continued a restored placement, and have not shown that they did not.
     pub(super) fn unconfirmed_nodes(&self) -> Vec<&str> {
         let placement = self.placement();
-        let is_missing = |node: &&str| match placement.is_new() {
-            true => self.report(node).map_or(self.answer(node).is_none(), |report| {
-                report.placement.is_none() && !report.is_failed
-            }),
-            false => placement.in_sync_image(node).is_some() && self.serving(node).is_none(),
+        let is_missing = |node: &&str| {
+            if placement.is_new() {
+                self.report(node).map_or(self.answer(node).is_none(), |report| {
+                    report.placement.is_none() && !report.is_failed
+                })
+            } else {
+                placement.in_sync_image(node).is_some() && self.serving(node).is_none()
+            }
         };
         self.record.nodes().filter(is_missing).collect()
     }
@@ -81,8 +84,8 @@ impl Volume<'_> {
         });
         let (reason, message) = match promoted {
             Ok((mut next, loss)) => {
-                let others = self.record.given_up_for(&node).into_iter();
-                let others = Vec::from_iter(others.map(str::to_owned));
+                let others: Vec<_> =
+                    self.record.given_up_for(&node).into_iter().map(str::to_owned).collect();
                 self.record.given_up.extend(others);
                 if std::mem::take(&mut self.record.is_unconfirmed) {
                     next.version = self.past_lost_history(next.version);
@@ -105,9 +108,10 @@ impl Volume<'_> {
         }
         let later = self.later_holders().find(|(holder, _)| *holder == node);
         let placement = later.map_or(self.placement(), |(_, known)| known);
-        match placement.copies.contains_key(node) {
-            true => placement.promote_stale(node, report),
-            false => placement.add_copy(node)?.promote_stale(node, report),
+        if placement.copies.contains_key(node) {
+            placement.promote_stale(node, report)
+        } else {
+            placement.add_copy(node)?.promote_stale(node, report)
         }
     }
 
@@ -117,7 +121,7 @@ impl Volume<'_> {
         let report = self.report(primary)?;
         let is_held = report.proposal.as_ref().is_some_and(|one| self.must_wait(one));
         let next = self.placement().after_report(primary, report);
-        next.filter(|_| !is_held)
+        if is_held { None } else { next }
     }
 
     /// Replaces a primary that cannot serve by an in-sync copy.
@@ -154,8 +158,7 @@ impl Volume<'_> {
 
     /// Hands the volume over to the node of its pods.
     pub(super) fn follow_pod(&self) -> Option<Placement> {
-        let mut nodes = self.users.iter();
-        nodes.find_map(|(_, node)| self.hand_over(node))
+        self.users.iter().find_map(|(_, node)| self.hand_over(node))
     }
 
     /// Makes `node` the primary once the volume is closed, which keeps all copies in sync.

@@ -150,9 +150,10 @@ impl Volume<'_> {
             self.obstacles.push(obstacle);
             return None;
         }
-        match surplus == record.placement.primary {
-            true => kept().find_map(|node| self.hand_over(node)),
-            false => record.placement.remove_copy(surplus),
+        if surplus == record.placement.primary {
+            kept().find_map(|node| self.hand_over(node))
+        } else {
+            record.placement.remove_copy(surplus)
         }
     }
 

@@ -19,8 +19,7 @@ impl<'a> Volume<'a> {
 
     /// Asks for a scrub from the start. It keeps an administrator's choice of a copy that is still pending.
     fn request_scrub(&mut self) {
-        let pending = self.record.scrub.request.take();
-        let keep = pending.and_then(|request| request.keep);
+        let keep = self.record.scrub.request.take().and_then(|request| request.keep);
         self.record.scrub.restart(keep, self.now.0);
     }
 

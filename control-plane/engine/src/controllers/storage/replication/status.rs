@@ -65,10 +65,8 @@ impl<'a> Volume<'a> {
                 (CopyState::Creating, _) => (CopyState::Unresponsive, None),
                 (state, _) => (state, status.problem.as_deref()),
             });
-        let mut problem = problem.map(|text| {
-            let printable = text.chars().filter(|one| !one.is_control());
-            printable.take(PROBLEM_MAX).collect()
-        });
+        let mut problem = problem
+            .map(|text| text.chars().filter(|one| !one.is_control()).take(PROBLEM_MAX).collect());
         if status.state == CopyState::Creating
             && matches!(state, CopyState::Stale | CopyState::Unresponsive)
             && self.unchanged_for(node) < CREATION_MAX
@@ -80,9 +78,11 @@ impl<'a> Volume<'a> {
             status.since_millis = self.now.0;
         }
         let verified = self.link(node).and_then(|link| link.verified_bytes);
-        let percent =
-            verified.map(|bytes| bytes.saturating_mul(100) / self.placement().size_bytes.max(1));
-        let percent = percent.or(status.percent).unwrap_or(0).min(99);
+        let percent = verified
+            .map(|bytes| bytes.saturating_mul(100) / self.placement().size_bytes.max(1))
+            .or(status.percent)
+            .unwrap_or(0)
+            .min(99);
         let is_rebuilding = state == CopyState::Rebuilding;
         status.percent = is_rebuilding.then_some(percent - percent % PERCENT_STEP);
         status.is_partial = !is_in_sync && (status.is_partial || is_rebuilding);
@@ -184,7 +184,7 @@ impl<'a> Volume<'a> {
         if record.health == Health::Unavailable && (has_no_data || record.is_unconfirmed) {
             sentences.extend(self.last_resort());
         } else if record.health == Health::Degraded {
-            let usable = match Vec::from_iter(record.healthy()).as_slice() {
+            let usable = match record.healthy().collect::<Vec<_>>().as_slice() {
                 [one, other] => format!("Only the copies on {one} and {other} are usable."),
                 _ => format!("Only the copy on {} is usable.", record.placement.primary),
             };

@@ -23,7 +23,7 @@ fn running(replace: &str, is_empty: bool, has_other: bool) -> World {
     world.settle();
     world.run_agent();
     let found = tasks::Measurement { is_empty, ..Default::default() };
-    world.apply(Vec::from_iter(tasks::measured(&bound(&world), found)));
+    world.apply(tasks::measured(&bound(&world), found).into_iter().collect::<Vec<_>>());
     world.settle();
     world
 }

@@ -50,7 +50,9 @@ fn a_claim_waits_only_if_it_had_other_data() {
     ];
     for (case, role, has_rival, waits) in cases {
         let (mut world, mut answer) = restored(role);
-        answer.report.directories.extend(has_rival.then(|| ("newer".into(), label(Role::Live))));
+        if has_rival {
+            answer.report.directories.insert("newer".into(), label(Role::Live));
+        }
         receive(&mut world, "n1", &answer);
         assert_eq!(
             Hold::of(&bound(&world).to_value()),
@@ -111,6 +113,6 @@ fn of_two_unknown_images_only_the_newer_is_eligible() {
         }
         let mut found = points::in_namespace(&world.state, "d");
         found.retain(|point| point.standing == Standing::Eligible);
-        assert_eq!(Vec::from_iter(found.into_iter().flat_map(|point| point.node)), [expected]);
+        assert_eq!(found.into_iter().flat_map(|point| point.node).collect::<Vec<_>>(), [expected]);
     }
 }

@@ -13,8 +13,12 @@ use super::*;
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn having(world: &World, role: Role) -> Vec<Value> {
-    let all = world.state.list(Kind::PersistentVolume, None).map(Object::to_value);
-    all.filter(|one| Role::of(one) == role).collect()
+    world
+        .state
+        .list(Kind::PersistentVolume, None)
+        .map(Object::to_value)
+        .filter(|one| Role::of(one) == role)
+        .collect()
 }
 
 /// Deletes the claim and its pod. Returns the volume that it had.
@@ -179,7 +183,8 @@ fn a_short_disk_purges_the_oldest_trash_first() {
 fn the_trash_of_a_restored_state_does_not_expire() {
     let (mut world, pod) = in_use();
     discard(&mut world, &pod);
-    let held = Vec::from_iter(trash::restored(&world.state).map(|one| trash::expiry(&one.parse())));
+    let held: Vec<_> =
+        trash::restored(&world.state).map(|one| trash::expiry(&one.parse())).collect();
     assert_eq!(held, [None]);
 }
 
@@ -282,7 +287,7 @@ fn an_empty_backup_of_a_recreated_claim_does_not_outrank_the_trash() {
         let mut stored = Stored::get(&world.state, "s").unwrap();
         stored.status.last_run = Some(Run { backup: Some(backup), ..Run::default() });
         let mut stamper = world.stamper();
-        world.apply(Vec::from_iter(stored.save(&world.state, &mut stamper)));
+        world.apply(stored.save(&world.state, &mut stamper).into_iter().collect::<Vec<_>>());
         points::advice(&world.state, &key())
     };
     assert!(advice_after_backup(&mut world, 0).contains("the backup of"));

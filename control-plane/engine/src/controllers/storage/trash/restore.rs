@@ -68,13 +68,14 @@ fn check_class(
     claim: &PersistentVolumeClaim,
     kept: &Value,
 ) -> Result<(), &'static str> {
-    match crate::policy::replicated::is_wanted(state, claim)
+    if crate::policy::replicated::is_wanted(state, claim)
         && volume::replicated::image(kept).is_none()
     {
-        true => Err(
+        Err(
             "the claim is replicated and the data is not; add --node NAME to copy the data into the claim",
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 
@@ -159,7 +160,9 @@ fn new_volume(
     }
     let spec = volume.edit::<PersistentVolume>().spec_mut();
     spec.set_storage_class_name(claim.spec().storage_class_name());
-    if let Some(class) = class_of(state, claim).filter(|_| Role::of(kept) == Role::Unknown) {
+    if let Some(class) = class_of(state, claim)
+        && Role::of(kept) == Role::Unknown
+    {
         spec[POLICY] = class.reclaim_policy_json().clone();
     }
     volume

@@ -77,8 +77,11 @@ fn can_be_given_up(state: &State, pod: &Object) -> bool {
 pub(super) fn give_up(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write> {
     let key = claim.key();
     let mut draft = Draft::of(claim);
-    let volume = replaceable(state, &draft.value).filter(|_| claim.meta().deletion.is_none())?;
-    let users = Vec::from_iter(active_users(state, key).map(|(pod, _)| pod));
+    let volume = replaceable(state, &draft.value)?;
+    if claim.meta().deletion.is_some() {
+        return None;
+    }
+    let users: Vec<_> = active_users(state, key).map(|(pod, _)| pod).collect();
     let waits = |pod: &Object| {
         is_stuck(pod) && claims_of(pod).contains(key) && mounts_anonymously(pod, key)
     };

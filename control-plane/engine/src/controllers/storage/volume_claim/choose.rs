@@ -119,9 +119,9 @@ fn mismatch(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<
     let is_taken =
         reserved.as_ref().is_some_and(|key| *key != json::key(Kind::PersistentVolumeClaim, claim))
             || !(uid.is_empty() || claim.metadata().uid() == uid);
-    let class = claim.spec().storage_class_name_opt().filter(|_| reserved.is_none());
-    let modes = Vec::from_iter(volume.spec().access_modes().iter());
-    let wanted_modes = Vec::from_iter(claim.spec().access_modes().iter());
+    let class = if reserved.is_none() { claim.spec().storage_class_name_opt() } else { None };
+    let modes: Vec<_> = volume.spec().access_modes().iter().collect();
+    let wanted_modes: Vec<_> = claim.spec().access_modes().iter().collect();
     if is_taken {
         Some("belongs to another claim")
     } else if !annotation(volume, COPY_OF).is_empty() {
@@ -175,7 +175,9 @@ fn provision(
         return Err(failed(&format!("volume {name} already exists but does not match the claim")));
     }
     let is_replicated = replicated::is_wanted(state, claim);
-    if let Some(why) = replicated::mode_refusal(claim).filter(|_| is_replicated) {
+    if let Some(why) = replicated::mode_refusal(claim)
+        && is_replicated
+    {
         return Err(failed(&why));
     }
     let node = if is_global && provisioner == DOCKER {
@@ -191,7 +193,9 @@ fn provision(
     let spec = draft.edit::<PersistentVolume>().spec_mut();
     spec[field] = source;
     spec.set_persistent_volume_reclaim_policy(class.reclaim_policy());
-    if let Some(node) = node.filter(|_| is_replicated) {
+    if let Some(node) = node
+        && is_replicated
+    {
         replicated::initialize(&mut draft.value, claim, node);
     } else if provisioner == LOCAL && Replacement::of(claim).is_some() {
         place_anonymous(state, claim, &mut draft, stamper);

@@ -110,20 +110,27 @@ pub(super) fn queries_of(
     autoscaler: &HorizontalPodAutoscaler,
     target: &ScaleTarget<'_>,
 ) -> Vec<Query> {
-    let metrics = autoscaler.spec().metrics().iter();
-    metrics.filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?).collect()
+    autoscaler
+        .spec()
+        .metrics()
+        .iter()
+        .filter_map(|metric| Query::of(state, autoscaler, target, metric).ok()?)
+        .collect()
 }
 
 /// The queries of each autoscaler that needs an adapter, by its UID.
 #[must_use]
 pub fn queries(state: &State) -> BTreeMap<Uid, Vec<Query>> {
-    let all = state.list(Kind::HorizontalPodAutoscaler, None).filter_map(|autoscaler| {
-        let value = autoscaler.parse::<HorizontalPodAutoscaler>();
-        let target = ScaleTarget::find(state, &value).ok().filter(|target| target.replicas > 0)?;
-        let queries = queries_of(state, &value, &target);
-        (!queries.is_empty()).then(|| (autoscaler.meta().uid.clone(), queries))
-    });
-    all.collect()
+    state
+        .list(Kind::HorizontalPodAutoscaler, None)
+        .filter_map(|autoscaler| {
+            let value = autoscaler.parse::<HorizontalPodAutoscaler>();
+            let target =
+                ScaleTarget::find(state, &value).ok().filter(|target| target.replicas > 0)?;
+            let queries = queries_of(state, &value, &target);
+            (!queries.is_empty()).then(|| (autoscaler.meta().uid.clone(), queries))
+        })
+        .collect()
 }
 
 /// Reads a `MetricValueList` or an `ExternalMetricValueList`.
@@ -135,11 +142,13 @@ pub fn values(list: &Value) -> Result<Values, String> {
     if all.is_empty() {
         return Err("the adapter returned no values".to_owned());
     }
-    let values = all.iter().map(|item| {
-        let value = milli(&item["value"])
-            .or_else(|| milli(&item["value"].as_number()?.to_string().into()))?;
-        Some((text(item, "/describedObject/name").to_owned(), value))
-    });
-    let values: Option<Values> = values.collect();
+    let values: Option<Values> = all
+        .iter()
+        .map(|item| {
+            let value = milli(&item["value"])
+                .or_else(|| milli(&item["value"].as_number()?.to_string().into()))?;
+            Some((text(item, "/describedObject/name").to_owned(), value))
+        })
+        .collect();
     values.ok_or_else(|| "the adapter returned a value that is not a quantity".to_owned())
 }

@@ -97,11 +97,12 @@ impl Behavior {
         history.passes.push_back(Pass { at: now, replicas, recommended });
         let age = now.saturating_sub(history.began);
         let all = |time| history.within(time, now).map(|pass| pass.recommended);
-        let least = all(up).min().filter(|_| age >= up);
+        let least = if age >= up { all(up).min() } else { None };
         let most = all(down).max().filter(|_| age >= down.max(WARM_UP));
-        match recommended > replicas {
-            true => least.unwrap_or(replicas).max(replicas),
-            false => most.unwrap_or(replicas).min(replicas),
+        if recommended > replicas {
+            least.unwrap_or(replicas).max(replicas)
+        } else {
+            most.unwrap_or(replicas).min(replicas)
         }
     }
 

@@ -227,7 +227,7 @@ impl<'a, 's> Decision<'a, 's> {
     fn is_idle(&self, measured: &AutoscaleMetrics, history: &mut History, is_needed: bool) -> bool {
         let traffic = &measured.traffic.0;
         let idle = |service: String| traffic.get(&service).map_or(0, |one| one.idle_millis);
-        let idle = services(&self.value).map(idle).min().filter(|_| !is_needed);
+        let idle = if is_needed { None } else { services(&self.value).map(idle).min() };
         let since = |time| measured.clock.saturating_sub(time);
         history.needed = history.needed.max(since(Duration::from_millis(idle.unwrap_or(0))));
         zero_after(&self.value)

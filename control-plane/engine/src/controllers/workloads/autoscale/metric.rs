@@ -162,14 +162,15 @@ impl Inputs<'_> {
     }
 
     fn of_pods(&self, source: &ResourceMetricSource) -> Result<(i64, Value), String> {
-        let samples = self.pods.iter().map(|pod| self.sample(source, pod));
-        let samples = samples.collect::<Result<Vec<_>, _>>()?;
+        let samples =
+            self.pods.iter().map(|pod| self.sample(source, pod)).collect::<Result<Vec<_>, _>>()?;
         let (replicas, load) =
             self.baseline.for_pods(&samples).ok_or("no metrics are available for any ready pod")?;
         let mean = whole(load.used / load.pods);
-        let mut current = match source.name() == "cpu" {
-            true => json!({"averageValue": quantity::format_millicores(mean)}),
-            false => json!({"averageValue": quantity::format_bytes(mean / 1000)}),
+        let mut current = if source.name() == "cpu" {
+            json!({"averageValue": quantity::format_millicores(mean)})
+        } else {
+            json!({"averageValue": quantity::format_bytes(mean / 1000)})
         };
         if let Some(percent) = source.target().average_utilization_json().as_f64() {
             current["averageUtilization"] =
@@ -222,16 +223,16 @@ impl Inputs<'_> {
             return Some(Reading::Unready);
         }
         let (usage, window) = self.measured.usage.pod(pod)?;
-        let amount = |usage: &Usage| match is_cpu {
-            true => usage.cpu_nanocores as f64 / 1e6,
-            false => usage.memory_bytes as f64 * 1e3,
+        let amount = |usage: &Usage| {
+            if is_cpu { usage.cpu_nanocores as f64 / 1e6 } else { usage.memory_bytes as f64 * 1e3 }
         };
-        let used = containers.iter().map(|one| usage.get(one.name()).map(amount));
-        let used = used.sum::<Option<f64>>()?;
+        let used =
+            containers.iter().map(|one| usage.get(one.name()).map(amount)).sum::<Option<f64>>()?;
         let started = value.status().start_time().unwrap_or(pod.meta().created);
-        Some(match is_cpu && self.is_starting(view, started, window) {
-            true => Reading::Unready,
-            false => Reading::Used(used),
+        Some(if is_cpu && self.is_starting(view, started, window) {
+            Reading::Unready
+        } else {
+            Reading::Used(used)
         })
     }
 

@@ -69,12 +69,13 @@ impl<'a> ScaleTarget<'a> {
     /// is unreachable.
     pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, ReasonMessage> {
         let key = self.object.key();
-        let selector =
-            LabelSelector::parse(&self.selector).ok().filter(|selector| !selector.is_empty());
-        let selector = selector.ok_or_else(|| {
-            let message = format!("the scale subresource of {key} has no valid selector");
-            ("InvalidSelector", message)
-        })?;
+        let selector = LabelSelector::parse(&self.selector)
+            .ok()
+            .filter(|selector| !selector.is_empty())
+            .ok_or_else(|| {
+                let message = format!("the scale subresource of {key} has no valid selector");
+                ("InvalidSelector", message)
+            })?;
         let pods = state.list(Kind::Pod, Some(&key.namespace)).filter(|pod| {
             selector.matches(&pod.meta().labels)
                 && pod.meta().deletion.is_none()

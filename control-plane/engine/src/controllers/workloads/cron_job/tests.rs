@@ -176,7 +176,7 @@ fn runs_resume_after_a_clock_that_was_ahead_is_corrected() {
                 world.exit(pod.key(), 0);
             }
         }
-        let created = Vec::from_iter(world.list(Kind::Job).iter().map(|job| job.meta().created));
+        let created: Vec<_> = world.list(Kind::Job).iter().map(|job| job.meta().created).collect();
         assert_eq!(created, [world.now], "{name}");
         assert_eq!(
             world.value(&key)["status"]["lastSuccessfulTime"],

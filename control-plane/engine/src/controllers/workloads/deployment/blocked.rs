@@ -25,12 +25,15 @@ pub(super) fn first(state: &State, set: &Object, deadline: DeadlineState) -> Opt
     if let Some(refused) = condition::find(&set.status(), REPLICA_FAILURE) {
         return Some(reason_and_message(refused.reason(), refused.message()));
     }
-    let pods = state.owned_by(&set.meta().uid).filter(|pod| {
-        let view = pod.pod();
-        pod.meta().deletion.is_none()
-            && view.is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
-    });
-    let pods = pods.filter(|pod| deadline == DeadlineState::Exceeded || may_have_failed(pod));
+    let pods = state
+        .owned_by(&set.meta().uid)
+        .filter(|pod| {
+            let view = pod.pod();
+            pod.meta().deletion.is_none()
+                && view
+                    .is_some_and(|view| !view.ready && !view.lost && view.phase != Phase::Succeeded)
+        })
+        .filter(|pod| deadline == DeadlineState::Exceeded || may_have_failed(pod));
     let mut causes =
         pods.filter_map(|pod| Some((pod, cause(PodStatus::of(&pod.status()), deadline)?)));
     causes.next().map(|(pod, cause)| format!("pod {}: {cause}", pod.key().name))
@@ -96,6 +99,5 @@ fn unready(status: &Value, deadline: DeadlineState) -> Option<String> {
     }
     let detail = condition::find(status, "Ready")
         .map(|ready| reason_and_message(ready.reason(), ready.message()));
-    let detail = detail.filter(|detail| !detail.is_empty());
-    Some(detail.unwrap_or_else(|| "not ready".to_owned()))
+    Some(detail.filter(|detail| !detail.is_empty()).unwrap_or_else(|| "not ready".to_owned()))
 }

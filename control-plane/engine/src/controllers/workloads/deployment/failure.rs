@@ -22,8 +22,7 @@ pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
 /// Copies a condition from the ReplicaSets to the Deployment, or removes it if no ReplicaSet has it.
 fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
     let sets = rollout.new.iter().chain(&rollout.old);
-    let mut failures = sets.filter_map(|set| set.draft.value.condition(kind));
-    let failure = failures.next().cloned();
+    let failure = sets.filter_map(|set| set.draft.value.condition(kind)).next().cloned();
     let status = rollout.draft.edit::<Workload>().status_mut();
     let Some(failure) = failure else {
         condition::remove(status, kind);

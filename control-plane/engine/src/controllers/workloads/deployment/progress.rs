@@ -87,8 +87,7 @@ pub(super) fn report(
 /// The `Progressing` message, if the rollout has exceeded its deadline.
 pub(super) fn failure(deployment: &Value) -> Option<String> {
     let found = deployment.condition(PROGRESSING)?;
-    let message = found.message_opt().filter(|_| found.reason() == TIMED_OUT);
-    message.map(str::to_owned)
+    found.message_opt().filter(|_| found.reason() == TIMED_OUT).map(str::to_owned)
 }
 
 /// Whether all desired pods are updated and available, and no old pods remain.

@@ -45,8 +45,7 @@ impl OwnedReplicaSet {
 
     /// The ReplicaSet's pods, including terminating ones.
     pub(super) fn pods<'a>(&self, state: &'a State) -> Vec<&'a Object> {
-        let owners = self.object.iter();
-        owners.flat_map(|set| state.owned_by(&set.meta().uid)).collect()
+        self.object.iter().flat_map(|set| state.owned_by(&set.meta().uid)).collect()
     }
 
     /// How many of the ReplicaSet's pods may write to one of the single-writer volumes in `exclusive`. Includes pods
@@ -57,8 +56,8 @@ impl OwnedReplicaSet {
         if shared.next().is_none() {
             return 0;
         }
-        let pods = self.pods(state).into_iter();
-        let writers: i64 = pods.map(|pod| i64::from(exclusive.is_held_by(pod))).sum();
+        let writers: i64 =
+            self.pods(state).into_iter().map(|pod| i64::from(exclusive.is_held_by(pod))).sum();
         // The ReplicaSet controller may still create a pod until it has observed the scale-down.
         let is_unseen =
             value.metadata().generation_opt() != value.status().observed_generation_opt();

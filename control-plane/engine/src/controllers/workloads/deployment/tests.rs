@@ -269,10 +269,10 @@ fn act_out(world: &mut World, act: &Act) {
         Act::Reap => world.reap(),
         Act::Reconcile(index) => {
             let controllers = &crate::controllers::controllers()[..2];
-            let keys = controllers
+            let keys: Vec<_> = controllers
                 .iter()
-                .flat_map(|c| (c.resync)(&world.state).into_iter().map(move |key| (c, key)));
-            let keys: Vec<_> = keys.collect();
+                .flat_map(|c| (c.resync)(&world.state).into_iter().map(move |key| (c, key)))
+                .collect();
             let (controller, key) = index.get(&keys);
             world.step(controller, key);
         }

@@ -81,8 +81,7 @@ impl<'a> Gang<'a> {
     }
 
     fn pods(&self) -> impl Iterator<Item = &Object> {
-        let pods = self.members.iter().flat_map(|member| &member.pods);
-        pods.copied()
+        self.members.iter().flat_map(|member| &member.pods).copied()
     }
 
     /// The members that have not started.
@@ -112,8 +111,7 @@ impl<'a> Gang<'a> {
     /// The best rank among the waiting members.
     pub(super) fn rank(&self) -> Option<Rank<'a>> {
         let members = self.waiting();
-        let ranks = members.map(|one| Rank::of(self.state, one.job, &one.value));
-        ranks.min()
+        members.map(|one| Rank::of(self.state, one.job, &one.value)).min()
     }
 
     /// How far the furthest member has come, if one has asked the scheduler for room.
@@ -129,7 +127,7 @@ impl<'a> Gang<'a> {
 
     /// The pods that the members have yet to create, beginning with those of the Job `first`.
     pub(super) fn missing_pods(&self, first: Option<&Object>) -> Vec<Pods> {
-        let mut members = Vec::from_iter(&self.members);
+        let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|one| Some(one.job.key()) != first.map(Object::key));
         let missing = |one: &Member<'_>| {
             let count = one.wanted.saturating_sub(one.pods.len());
@@ -167,9 +165,11 @@ impl<'a> Gang<'a> {
         }
         let mut quotas = idle_quotas(self.state, &self.group.namespace);
         let pods = classes.iter().flatten();
-        let refusals = Vec::from_iter(pods.filter_map(|pod| quotas.reserve(None, pod).err()));
+        let refusals: Vec<_> = pods.filter_map(|pod| quotas.reserve(None, pod).err()).collect();
         let allowed = all - refusals.len();
-        if let Some(refusal) = refusals.first().filter(|_| allowed < self.needed) {
+        if let Some(refusal) = refusals.first()
+            && allowed < self.needed
+        {
             let why = &refusal.message;
             let why = format!("even without other Jobs only {allowed} fit: {why}");
             return Some((Wait::GangExceedsQuota, self.lacks(&why)));
@@ -191,7 +191,10 @@ impl<'a> Gang<'a> {
                 Err(refusal) => why = Some((&one.job.key().name, refusal.message)),
             }
         }
-        let (name, why) = why.filter(|_| admitted < self.needed)?;
+        let (name, why) = why?;
+        if admitted >= self.needed {
+            return None;
+        }
         let why = format!("Job {name} cannot create any: {why}");
         Some((Wait::GangIncomplete, self.lacks(&why)))
     }
@@ -226,9 +229,9 @@ impl Member<'_> {
 /// keep them until it has tried their real pods.
 pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMap<Key, Request> {
     let requesting = queue::requesting(state, namespace).filter(|(job, _)| !is_deleted(job));
-    let requested = requesting
-        .filter_map(|(job, value)| group_of(job, skiff_objects::Workload::of(&value).spec()));
-    let requested = BTreeSet::from_iter(requested);
+    let requested: BTreeSet<_> = requesting
+        .filter_map(|(job, value)| group_of(job, skiff_objects::Workload::of(&value).spec()))
+        .collect();
     let request = |group: &Key| {
         let least = min_count(state.get(group)?).min(PODS_MAX);
         let members = members(state, group);
@@ -240,7 +243,7 @@ pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMa
         });
         Some((group.clone(), request?))
     };
-    let groups = BTreeSet::from_iter(requested.iter().chain(known));
+    let groups: BTreeSet<_> = requested.iter().chain(known).collect();
     groups.into_iter().filter_map(request).collect()
 }
 
@@ -321,8 +324,7 @@ fn members<'a>(state: &'a State, group: &Key) -> Vec<Member<'a>> {
         let pods = dependents(state, job, Kind::Pod).filter(|pod| has_started && is_live(pod));
         Some(Member { job, wanted, pods: pods.collect(), value })
     };
-    let jobs = jobs_naming(state, group).filter(|job| !is_deleted(job));
-    jobs.filter_map(member).collect()
+    jobs_naming(state, group).filter(|job| !is_deleted(job)).filter_map(member).collect()
 }
 
 /// For each member, up to `most` of the pods that it runs in parallel.
@@ -346,7 +348,7 @@ fn placeholders(
             let name = format!("{}{index}-{}", schedule::PLACEHOLDER, group.name);
             pod.clone().with_meta("name", name.into()).object()
         };
-        classes.push(Vec::from_iter((total..total + count).map(named)));
+        classes.push((total..total + count).map(named).collect::<Vec<_>>());
         total += count;
         if total > 2 * PODS_MAX {
             break;

@@ -75,7 +75,7 @@ impl<'a> Rank<'a> {
                 && Rank::of(state, job, Workload::of(value)).priority <= self.priority
         });
         let groups = waiting.filter_map(|(job, value)| group_of(job, Workload::of(&value).spec()));
-        BTreeSet::from_iter(groups).len()
+        groups.into_iter().collect::<BTreeSet<_>>().len()
     }
 }
 
@@ -113,7 +113,7 @@ fn front<'a>(state: &'a State, namespace: &str, most: usize) -> Vec<(Rank<'a>, &
         jobs.filter(|job| may_be_queued(job)).partition(|job| may_overtake(job));
     others.sort_by_key(|job| job.meta().created);
     let ranked = |job: &'a Object| Some((rank_in_queue(state, job)?, job.key()));
-    let mut ranks = Vec::from_iter(others.into_iter().filter_map(ranked).take(most));
+    let mut ranks: Vec<_> = others.into_iter().filter_map(ranked).take(most).collect();
     ranks.extend(overtaking.into_iter().filter_map(ranked));
     ranks.sort_unstable();
     ranks.truncate(most);
@@ -163,12 +163,14 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
 fn behind(state: &State, change: &Change) -> Vec<Key> {
     let [was, now] = [&change.was, &change.now]
         .map(|job| job.as_ref().and_then(|job| rank_in_queue(state, job)));
-    let Some(moved) = was.into_iter().chain(now).min().filter(|_| was != now) else {
+    if was == now {
+        return Vec::new();
+    }
+    let Some(moved) = was.into_iter().chain(now).min() else {
         return Vec::new();
     };
     let front = front(state, &change.key().namespace, PLACES_MAX + 1);
-    let behind = front.into_iter().filter(|(other, _)| *other > moved);
-    behind.map(|(_, key)| key.clone()).collect()
+    front.into_iter().filter(|(other, _)| *other > moved).map(|(_, key)| key.clone()).collect()
 }
 
 /// If the changed Job is a member of a gang: the other members, and the Jobs that must make way for it or wait for it.

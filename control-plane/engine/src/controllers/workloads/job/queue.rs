@@ -78,10 +78,7 @@ pub(super) fn leave(job: &mut Workload<'_>) {
 fn declare(job: &mut Workload<'_>, report: &Report) {
     let reason = report.wait.reason();
     if Wait::of(&job.draft.value) != Some(report.wait) {
-        let severity = match report.wait.is_blocked() {
-            true => Severity::Warning,
-            false => Severity::Normal,
-        };
+        let severity = if report.wait.is_blocked() { Severity::Warning } else { Severity::Normal };
         job.note(severity, reason, &report.message);
     }
     let queued = Condition { kind: QUEUED, status: "True", reason, message: &report.message };
@@ -166,7 +163,9 @@ fn before_start(job: &Workload<'_>) -> Option<Report> {
     };
     let place = place.and(gang.rank()).map(|rank| rank.place(job.state));
     let requests_room = place.is_some() && gang.may_request();
-    if let Some(stage) = gang.stage().filter(|_| requests_room) {
+    if let Some(stage) = gang.stage()
+        && requests_room
+    {
         return with_request(job, &gang, stage, place);
     }
     let report = for_quota(job, Some(&gang), place);
@@ -217,10 +216,7 @@ fn with_request(
         let report = for_nodes(job);
         // The Jobs whose quota it needs may use the reserved room. If it left the queue again, further ones would start.
         let keeps_turn = stage == Wait::Reserved && report.place == Some(1);
-        return Some(match keeps_turn {
-            true => (Wait::Reserved, report.message).into(),
-            false => report,
-        });
+        return Some(if keeps_turn { (Wait::Reserved, report.message).into() } else { report });
     }
     if !gang.is_all_reserved() {
         return Some((Wait::Reserved, "The nodes have room for its gang".to_owned()).into());

@@ -94,9 +94,10 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
         .take_while(|index| Some(*index) < number(spec, "completions"))
         .filter(|index| !taken.contains(index) && !tally.completed.contains(*index));
     for _ in count..wanted {
-        let pod = match tally.is_indexed() {
-            true => open.next().map(|index| indexed(job, tally, index)),
-            false => Some(job.next_pod("")),
+        let pod = if tally.is_indexed() {
+            open.next().map(|index| indexed(job, tally, index))
+        } else {
+            Some(job.next_pod(""))
         };
         if pod.and_then(|pod| job.create(tracked(pod))).is_none() {
             break;
@@ -120,7 +121,7 @@ fn back_off(
     let is_by_index = spec.has_backoff_limit_per_index();
     let mut failures: BTreeMap<Option<usize>, (u32, Millis)> = BTreeMap::new();
     for pod in in_phase(Phase::Failed) {
-        let index = tally.open_index(pod).filter(|_| is_by_index);
+        let index = if is_by_index { tally.open_index(pod) } else { None };
         if index.is_some() || (!is_by_index && Some(pod.meta().created) >= last_success) {
             let value = pod.parse::<Pod>();
             let ends = containers(&value).filter_map(|one| one.state().terminated().finished_at());
@@ -137,8 +138,14 @@ fn back_off(
 }
 
 fn tracked(pod: Draft) -> Draft {
-    let finalizers = pod.value.metadata().finalizers().iter().map(Value::from);
-    let finalizers = finalizers.chain([TRACKING.into()]).collect();
+    let finalizers = pod
+        .value
+        .metadata()
+        .finalizers()
+        .iter()
+        .map(Value::from)
+        .chain([TRACKING.into()])
+        .collect();
     pod.with_meta("finalizers", finalizers)
 }
 

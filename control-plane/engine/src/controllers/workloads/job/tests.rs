@@ -29,7 +29,6 @@ fn end_of(spec: Value, codes: &[i64]) -> String {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_job_ends_as_its_spec_says() {
     let on = |action| json!({"rules": [{"action": action, "onExitCodes": {"operator": "In", "values": [42]}}]});
     let indexed = |mut spec: Value| {

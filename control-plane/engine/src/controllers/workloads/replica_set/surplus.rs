@@ -70,8 +70,8 @@ fn rank(
     let value = pod.parse::<Pod>();
     let annotations = value.metadata().annotations();
     let cost = &annotations["controller.kubernetes.io/pod-deletion-cost"];
-    let statuses = value.status().container_statuses().iter();
-    let restarts = statuses.filter_map(|status| status.restart_count_opt());
+    let restarts =
+        value.status().container_statuses().iter().filter_map(|status| status.restart_count_opt());
     let on_node = view.node.as_ref().and_then(|node| siblings.get(node));
     DeletionRank {
         assigned: view.node.is_some(),

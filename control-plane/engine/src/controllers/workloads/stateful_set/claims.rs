@@ -78,14 +78,13 @@ fn with_owner(
     wanted: Option<&Object>,
 ) -> Option<Draft> {
     let is_ours = |reference: &&Owner| {
-        let mut owners = pod.into_iter().chain([set]);
-        owners.any(|owner| owner.meta().uid == reference.uid)
+        pod.into_iter().chain([set]).any(|owner| owner.meta().uid == reference.uid)
     };
-    let references = Vec::from_iter(claim.meta().owners.iter().filter(is_ours));
+    let references: Vec<_> = claim.meta().owners.iter().filter(is_ours).collect();
     let is_foreign = claim.meta().controller().is_some_and(|one| !is_ours(&one));
     // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
     let is_used = pod.is_some() || !references.is_empty();
-    let wanted = wanted.filter(|_| is_used && !is_foreign);
+    let wanted = if is_used && !is_foreign { wanted } else { None };
     let is_right = match (references.as_slice(), wanted) {
         ([], None) => true,
         ([only], Some(owner)) => only.controller && only.uid == owner.meta().uid,

@@ -150,8 +150,15 @@ fn a_retained_claim_survives_whatever_became_of_its_references() {
             let claim = Key::new(Kind::PersistentVolumeClaim, "d", "data-w-0");
             let uid = world.state.get(&key).unwrap().meta().uid.clone();
             let count = |world: &World| {
-                let owners = world.state.get(&claim).unwrap().meta().owners.iter();
-                owners.filter(|owner| owner.uid == uid).count()
+                world
+                    .state
+                    .get(&claim)
+                    .unwrap()
+                    .meta()
+                    .owners
+                    .iter()
+                    .filter(|owner| owner.uid == uid)
+                    .count()
             };
             world.change(&claim, |value| {
                 edit(value["metadata"]["ownerReferences"].as_array_mut().unwrap());

@@ -68,9 +68,11 @@ pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) ->
     let mut draft = Draft::of(owner);
     let is_on = RELOAD.of(&draft.value);
     let template = draft.edit::<Workload>().spec_mut().template_mut();
-    let named = config_references(template).into_iter().filter(|_| is_on);
-    let named: BTreeSet<Key> =
-        named.map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at))).collect();
+    let named: BTreeSet<Key> = config_references(template)
+        .into_iter()
+        .filter(|_| is_on)
+        .map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at)))
+        .collect();
     let (before, mut after) = (copies(template), Copies::new());
     let (mut writes, mut current) = (Vec::new(), BTreeSet::new());
     let mut quotas = Quotas::read(state, namespace);

@@ -31,7 +31,7 @@ impl TemplateRevision {
         let mut template = skiff_objects::Workload::of(value.data()).spec().template().0.clone();
         map(&mut template).remove("$patch");
         let label = object.meta().labels.get(LABEL);
-        let hash = label.filter(|_| of == Kind::DaemonSet);
+        let hash = if of == Kind::DaemonSet { label } else { None };
         Self {
             label: hash.unwrap_or(name(&value)).to_owned(),
             template: Pod(template),

@@ -71,7 +71,6 @@ fn a_failed_rollout_is_undone_once() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one table")]
 fn invalid_workloads_are_refused() {
     let without =
         |key| json!({"selector": {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}});

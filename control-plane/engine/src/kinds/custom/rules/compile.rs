@@ -32,8 +32,7 @@ pub(super) fn stored(definition: &At<'_, '_>, budget: &Budget) -> BTreeMap<Strin
     for version in definition.field("spec").field("versions").each() {
         let mut errors = Errors::default();
         let root = Compiler { budget, errors: &mut errors, is_new: false }.version(&version);
-        let skipped = errors.lines().take(SKIPPED_MAX);
-        let skipped = skipped.map(|line| {
+        let skipped = errors.lines().take(SKIPPED_MAX).map(|line| {
             format!(
                 "a rule of the CustomResourceDefinition {name} is not enforced: {}",
                 excerpt(&line)
@@ -71,11 +70,13 @@ impl Compiler<'_> {
             .filter_map(|rule| self.rule(&rule, schema, of, has_old))
             .collect();
         let declared = schema.field("properties");
-        let properties = declared.entries().filter_map(|(name, _)| {
-            self.node(&declared.key(name), of.field(name), has_old)
-                .map(|node| (name.to_owned(), node))
-        });
-        let properties = properties.collect();
+        let properties = declared
+            .entries()
+            .filter_map(|(name, _)| {
+                self.node(&declared.key(name), of.field(name), has_old)
+                    .map(|node| (name.to_owned(), node))
+            })
+            .collect();
         let items = self.node(&schema.field("items"), of.item(), has_old && !list_keys.is_empty());
         let each =
             items.or_else(|| self.node(&schema.field("additionalProperties"), of.item(), has_old));

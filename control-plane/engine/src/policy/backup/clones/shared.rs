@@ -39,10 +39,8 @@ pub fn shared(spec: &PodSpec) -> Option<Shared<'_>> {
 
 /// All that a pod spec would share with the original.
 pub fn all_shared(spec: &PodSpec) -> impl Iterator<Item = Shared<'_>> {
-    let volumes = spec.volumes().iter();
-    let volumes = volumes.filter_map(|volume| shared_volume(spec, volume));
-    let namespaces = HOST_NAMESPACES.into_iter();
-    let namespaces = namespaces.filter(|field| spec[*field] == true);
+    let volumes = spec.volumes().iter().filter_map(|volume| shared_volume(spec, volume));
+    let namespaces = HOST_NAMESPACES.into_iter().filter(|field| spec[*field] == true);
     volumes.chain(namespaces.map(Shared::HostNamespace))
 }
 

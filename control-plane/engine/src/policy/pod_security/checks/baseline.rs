@@ -15,8 +15,11 @@ pub(super) fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     let is_allowed = |profile: &str| {
         matches!(profile, "" | "runtime/default") || profile.starts_with("localhost/")
     };
-    let annotations = pod.annotations.as_object().into_iter().flatten();
-    let annotations: Vec<String> = annotations
+    let annotations: Vec<String> = pod
+        .annotations
+        .as_object()
+        .into_iter()
+        .flatten()
         .filter(|(key, _)| key.starts_with(ANNOTATION))
         .filter_map(|(key, profile)| Some((key, profile.as_str()?)))
         .filter(|(_, profile)| !is_allowed(profile))
@@ -62,8 +65,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
 pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
     let found = pod.containers(|container| {
         let added = strings(container.security_context().capabilities().add());
-        let added = added.filter(|name| !allowed.contains(name));
-        added.map(str::to_owned).collect()
+        added.filter(|name| !allowed.contains(name)).map(str::to_owned).collect()
     });
     let (by, names) = (found.by(), found.quoted());
     (!found.is_empty())
@@ -71,9 +73,11 @@ pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<Stri
 }
 
 pub(super) fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
-    let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter();
-    let shared: Vec<String> =
-        shared.filter(|name| pod.spec[*name] == true).map(|name| format!("{name}=true")).collect();
+    let shared: Vec<String> = ["hostNetwork", "hostPID", "hostIPC"]
+        .into_iter()
+        .filter(|name| pod.spec[*name] == true)
+        .map(|name| format!("{name}=true"))
+        .collect();
     (!shared.is_empty()).then(|| Violation::new("host namespaces", shared.join(", ")))
 }
 
@@ -85,8 +89,11 @@ pub(super) fn host_paths(pod: &Pod<'_>) -> Option<Violation> {
 
 pub(super) fn host_ports(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.containers(|container| {
-        let ports = container.ports().iter().filter_map(|port| port.host_port_json().as_u64());
-        let ports = ports.filter(|port| *port != 0);
+        let ports = container
+            .ports()
+            .iter()
+            .filter_map(|port| port.host_port_json().as_u64())
+            .filter(|port| *port != 0);
         ports.map(|port| port.to_string()).collect()
     });
     Violation::by(&found, "hostPort", |by, _| {
@@ -191,9 +198,14 @@ pub(super) fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
     ];
     let is_safe =
         |name: &str| SAFE.iter().any(|(safe, since)| *safe == name && *since <= pod.minor);
-    let all = pod.spec.security_context().sysctls().iter();
-    let names = all.filter_map(|sysctl| sysctl.name_opt());
-    let names: Vec<&str> = names.filter(|name| !is_safe(name)).collect();
+    let names: Vec<&str> = pod
+        .spec
+        .security_context()
+        .sysctls()
+        .iter()
+        .filter_map(|sysctl| sysctl.name_opt())
+        .filter(|name| !is_safe(name))
+        .collect();
     (!names.is_empty()).then(|| Violation::new("forbidden sysctls", names.join(", ")))
 }
 

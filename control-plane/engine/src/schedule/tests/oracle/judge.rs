@@ -22,7 +22,9 @@ impl Judge {
     pub(super) fn add(&mut self, pod: Value) {
         let name = &pod["spec"]["nodeName"];
         let at = self.nodes.iter().position(|node| node["metadata"]["name"] == *name);
-        if let Some(at) = at.filter(|_| pod["status"]["phase"] != "Succeeded") {
+        if let Some(at) = at
+            && pod["status"]["phase"] != "Succeeded"
+        {
             self.pods[at].push(pod);
         }
     }
@@ -179,8 +181,8 @@ fn tolerates(pod: &Value, node: &Value) -> bool {
 /// Parses a resource quantity: memory to MiB, other resources to milli-units.
 fn amount(value: &Value) -> usize {
     let text = value.as_str().unwrap_or("0");
-    let mut units = [("m", 1), ("Mi", 1), ("Gi", 1024), ("", 1000)].into_iter();
-    units
+    [("m", 1), ("Mi", 1), ("Gi", 1024), ("", 1000)]
+        .into_iter()
         .find_map(|(unit, factor)| Some(text.strip_suffix(unit)?.parse::<usize>().ok()? * factor))
         .unwrap()
 }

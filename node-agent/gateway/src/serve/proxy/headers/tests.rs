@@ -3,11 +3,12 @@
 use super::*;
 
 fn headers(all: &[(&'static str, &'static str)]) -> HeaderMap {
-    let all = all.iter().map(|(name, value)| {
-        let name = HeaderName::from_static(name);
-        (name, HeaderValue::from_static(value))
-    });
-    all.collect()
+    all.iter()
+        .map(|(name, value)| {
+            let name = HeaderName::from_static(name);
+            (name, HeaderValue::from_static(value))
+        })
+        .collect()
 }
 
 #[test]

@@ -43,15 +43,14 @@ fn cluster(facts: &str) -> Snapshot {
             "status": {"conditions": [{"type": "Ready", "status": ready}],
                 "containerStatuses": [{"state": {"running": {"startedAt": has("started", name).to_string()}}}]}})
     };
-    let pods = names().chain(has("added", "x").then_some("x"));
-    let pods = pods.filter(|name| !has("deleted", name));
+    let pods = names().chain(has("added", "x").then_some("x")).filter(|name| !has("deleted", name));
     let ids = names().flat_map(|name| [format!("server/{name}"), format!("agent/{name}")]);
 
     let budget = json!({"metadata": {"namespace": "shop", "name": "web"}, "spec": {"selector": {}},
         "status": {"desiredHealthy": 2, "expectedPods": 3}});
     Snapshot {
         nodes: names().map(node).map(Node).collect(),
-        status: json!({"members": Vec::from_iter(names().map(|name| json!({"name": name})))}),
+        status: json!({"members": names().map(|name| json!({"name": name})).collect::<Vec<_>>()}),
         view: View { pending: None, processes: ids.map(process).collect() },
         volumes: names().map(volume).map(PersistentVolume).collect(),
         budgets: vec![skiff_objects::PodDisruptionBudget(budget)],

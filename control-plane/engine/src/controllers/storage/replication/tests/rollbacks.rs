@@ -121,7 +121,7 @@ fn a_newer_copy_that_returns_late_is_kept_until_one_is_chosen() {
             site.run(10);
             site.run_long();
             assert_eq!(site.show("c"), "in sync: n1 n3");
-            assert_eq!(Vec::from_iter(site.record("c").kept()), ["n2"]);
+            assert_eq!(site.record("c").kept().collect::<Vec<_>>(), ["n2"]);
             assert_eq!(steps(&mut site, "n2"), newer_steps);
 
             promote(&mut site, chosen).unwrap();

@@ -145,8 +145,11 @@ impl Site {
 
     /// The node of each pod, or `-`.
     pub(super) fn pods(&self) -> Vec<String> {
-        let pods = self.world.list(Kind::Pod).into_iter();
-        pods.map(|pod| pod.pod().unwrap().node.as_deref().unwrap_or("-").into()).collect()
+        self.world
+            .list(Kind::Pod)
+            .into_iter()
+            .map(|pod| pod.pod().unwrap().node.as_deref().unwrap_or("-").into())
+            .collect()
     }
 
     pub(super) fn operate(&mut self, claim: &str, operation: &Operation) -> Result<String, String> {

@@ -23,9 +23,10 @@ fn measured(metric: &Value, values: &Value) -> Rig {
     assert_eq!(rig.after(5), 4);
     assert!(rig.autoscaler()["status"]["conditions"].is_null(), "evaluated without readings");
     let pods = rig.world.active();
-    let items = values.as_array().unwrap().iter().zip(&pods);
-    let items = items
-        .map(|(value, pod)| json!({"describedObject": {"name": pod.key().name}, "value": value}));
+    let items =
+        values.as_array().unwrap().iter().zip(&pods).map(
+            |(value, pod)| json!({"describedObject": {"name": pod.key().name}, "value": value}),
+        );
     let list = json!({"items": items.collect::<Vec<_>>()});
     let (uid, queries) = adapter::queries(&rig.world.state).pop_first().unwrap();
     rig.figures.adapters.insert(uid, [(queries[0].clone(), adapter::values(&list))].into());
@@ -51,7 +52,6 @@ fn each_metric_has_the_path_that_adapters_serve() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table")]
 fn replicas_follow_kubernetes_arithmetic() {
     for (name, kind, field, values, replicas, shown) in [
         ("series are summed", "External", "averageValue", json!(["30", 31]), 7, "15250m"),

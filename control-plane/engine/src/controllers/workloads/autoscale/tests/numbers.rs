@@ -15,7 +15,7 @@ fn count(readings: &[Reading]) -> Option<i64> {
     let sample = |reading: &Reading| Sample { reading: *reading, target: 50.0, assumed: 100.0 };
     let baseline = Behavior::of(skiff_objects::HorizontalPodAutoscaler::of(&json!({})))
         .baseline(readings.len().try_into().unwrap());
-    Some(baseline.for_pods(&Vec::from_iter(readings.iter().map(sample)))?.0)
+    Some(baseline.for_pods(&readings.iter().map(sample).collect::<Vec<_>>())?.0)
 }
 
 /// Returns the replica count after each autoscaler pass. Passes are ten seconds apart and start from ten replicas.
@@ -82,7 +82,7 @@ proptest! {
     fn more_load_never_means_fewer_pods(used in vec(0..200_u8, 1..12), missing in 0..4_usize, more in 0..99_u8) {
         let with = |more: u8| {
             let used = used.iter().map(|used| Used(f64::from(*used) + f64::from(more)));
-            count(&Vec::from_iter(used.chain(vec![Missing; missing])))
+            count(&used.chain(vec![Missing; missing]).collect::<Vec<_>>())
         };
         prop_assert!(with(0) <= with(more));
     }

@@ -30,8 +30,7 @@ fn split(all: &mut [SetSize]) -> (&mut SetSize, Vec<&mut SetSize>) {
 }
 
 fn shown(all: &[SetSize]) -> String {
-    let shown = all.iter().map(|size| size.replicas.to_string());
-    shown.collect::<Vec<_>>().join(" ")
+    all.iter().map(|size| size.replicas.to_string()).collect::<Vec<_>>().join(" ")
 }
 
 /// Columns: case name, (replicas, max surge, max unavailable), ReplicaSet sizes from newest to oldest, expected sizes.

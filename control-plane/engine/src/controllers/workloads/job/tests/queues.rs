@@ -71,9 +71,12 @@ fn occupy(world: &mut World, cpu: &str) -> Key {
 /// Ends a pod, or the pods of a Job.
 fn finish(world: &mut World, key: &Key) {
     let object = world.state.get(key).unwrap();
-    let pods = world.state.owned_by(&object.meta().uid).chain([object]);
-    let pods = pods.filter(|one| one.kind() == Kind::Pod);
-    for pod in Vec::from_iter(pods.map(|pod| pod.key().clone())) {
+    let pods = world
+        .state
+        .owned_by(&object.meta().uid)
+        .chain([object])
+        .filter(|one| one.kind() == Kind::Pod);
+    for pod in pods.map(|pod| pod.key().clone()).collect::<Vec<_>>() {
         world.change(&pod, |pod| pod["status"]["phase"] = "Succeeded".into());
     }
     world.settle();
@@ -318,11 +321,13 @@ fn a_gang_in_a_queue_preempts_only_with_its_real_pods() {
 fn only_eight_gangs_of_a_queue_wait_for_nodes() {
     let mut world = team(true);
     occupy(&mut world, "2");
-    let gangs = Vec::from_iter((0..9).map(|number| {
-        let group = format!("g{number}");
-        add_group(&mut world, &group, 2);
-        submit(&mut world, &group, 2, "1")
-    }));
+    let gangs: Vec<_> = (0..9)
+        .map(|number| {
+            let group = format!("g{number}");
+            add_group(&mut world, &group, 2);
+            submit(&mut world, &group, 2, "1")
+        })
+        .collect();
     run_scheduler(&mut world);
     assert_eq!(shown(&world, &gangs[7]), "Queued (#8 for nodes) 0");
     assert_eq!(shown(&world, &gangs[8]), "Queued (#1 for quota) 0");
