@@ -173,7 +173,9 @@ impl Cluster {
     async fn propose(&self, writes: Vec<Write>) -> Result<bool, Status> {
         let proposed = self.0.store.propose(writes).await;
         let outcomes = proposed.map_err(|err| match err {
-            ProposeError::NotLeader { .. } => not_leader(self.leader().map(|one| one.address)),
+            ProposeError::NotLeader { .. } => {
+                not_leader(self.leader().map(|member| member.address))
+            }
             ProposeError::LeadershipLost | ProposeError::Stopped => {
                 Status::failure(Reason::Timeout, err.to_string())
             }

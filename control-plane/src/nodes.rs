@@ -229,7 +229,7 @@ impl Nodes {
             return Err(TunnelError::Taken);
         }
         let before = known.as_ref().and_then(|agent| agent.applied);
-        let mut progress = known.as_ref().map(|one| one.progress).unwrap_or_default();
+        let mut progress = known.as_ref().map(|agent| agent.progress).unwrap_or_default();
         progress.report(beat.pods.map(Revision));
         let same = known.as_mut().filter(|agent| agent.id == beat.agent_id);
         let mut links = same.map_or_else(Links::default, |agent| std::mem::take(&mut agent.links));
@@ -273,7 +273,7 @@ impl Nodes {
         let heard = agents
             .iter()
             .map(|(node, agent)| (node.clone(), agent.heartbeat.duration_since(started)));
-        let stalled = agents.iter().filter(|(_, one)| one.progress.is_stalled());
+        let stalled = agents.iter().filter(|(_, agent)| agent.progress.is_stalled());
         Heartbeats {
             stalled: stalled.map(|(node, _)| node.clone()).collect(),
             ..lock(&self.0.pauses).heartbeats(started.elapsed(), heard)

@@ -134,7 +134,7 @@ impl DesiredPod {
             .ephemeral_containers
             .iter()
             .flatten()
-            .filter_map(|one| serde_json::from_value(serde_json::json!(one)).ok())
+            .filter_map(|container| serde_json::from_value(serde_json::json!(container)).ok())
             .collect();
         let mut parts = parts(spec, &ephemeral, status);
         if let Some(first) = parts.iter_mut().find(|part| part.role == Role::Main) {
@@ -260,10 +260,10 @@ fn parts(
         let sidecar = container.restart_policy.as_deref() == Some("Always");
         (container, if sidecar { Role::Sidecar } else { Role::Init })
     });
-    let mains = spec.containers.iter().map(|one| (one, Role::Main));
+    let mains = spec.containers.iter().map(|container| (container, Role::Main));
     inits
         .chain(mains)
-        .chain(ephemeral.iter().map(|one| (one, Role::Ephemeral)))
+        .chain(ephemeral.iter().map(|container| (container, Role::Ephemeral)))
         .map(|(container, role)| part(container, role, status))
         .collect()
 }

@@ -126,7 +126,7 @@ impl Client {
     }
 
     fn awaits(&self, id: u64) -> bool {
-        self.waiting.as_ref().is_some_and(|one| one.id == id)
+        self.waiting.as_ref().is_some_and(|waiting| waiting.id == id)
     }
 
     fn follow_on(&self, context: &mut Context, news: Option<WatchUpdate>) {

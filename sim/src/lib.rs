@@ -88,7 +88,7 @@ pub fn simulate(options: &Options) -> Report {
         changes: context.checker.log.latest().0,
         operations: context.checker.history.len(),
         healed_after: world.healed_after(),
-        volume: world.volume.as_ref().map(|one| one.volume.coverage()),
+        volume: world.volume.as_ref().map(|volume| volume.volume.coverage()),
         violation: panicked.or_else(|| context.checker.violation().cloned()),
         last: context.trace.last().map(str::to_owned).collect(),
         trace: context.trace.whole().map(str::to_owned),

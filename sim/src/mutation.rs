@@ -136,7 +136,9 @@ impl Mutation {
         let (pointer, wrong) = match self {
             Self::ForgetTolerations => {
                 let tolerations = object.pointer_mut("/spec/tolerations")?.as_array_mut()?;
-                tolerations.iter_mut().for_each(|one| one["tolerationSeconds"] = 0.into());
+                tolerations
+                    .iter_mut()
+                    .for_each(|toleration| toleration["tolerationSeconds"] = 0.into());
                 return Some(());
             }
             Self::ForgetIndexes => ("/status/completedIndexes", Value::Null),
@@ -164,7 +166,7 @@ impl FromStr for Mutation {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known = Self::ALL.into_iter().find(|one| one.to_string() == text);
+        let known = Self::ALL.into_iter().find(|mutation| mutation.to_string() == text);
         known.ok_or_else(|| format!("unknown mistake {text:?}; expected one of {:?}", Self::ALL))
     }
 }

@@ -105,7 +105,8 @@ impl Replacement {
         change: MemberChange,
     ) {
         if let Some((server, incarnation, ticket)) = &mut self.pending {
-            let same = servers.get(*server).is_some_and(|one| one.is_incarnation(*incarnation));
+            let same =
+                servers.get(*server).is_some_and(|server| server.is_incarnation(*incarnation));
             if same && *server == leader && ticket.poll().is_none() {
                 return;
             }

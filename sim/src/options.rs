@@ -117,8 +117,9 @@ impl FromStr for Workload {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let known =
-            [Self::Shop, Self::Stack, Self::Volume].into_iter().find(|one| one.to_string() == text);
+        let known = [Self::Shop, Self::Stack, Self::Volume]
+            .into_iter()
+            .find(|workload| workload.to_string() == text);
         known.ok_or_else(|| format!("unknown workload {text:?}; expected shop, stack or volume"))
     }
 }

@@ -153,7 +153,7 @@ impl World {
             Event::StartAgent(index) => self.on_agent(index, Agent::start),
             Event::Watchdog(index) => self.on_agent(index, Agent::watch),
             Event::Client { client, task } => {
-                self.on_client(client, |one, context| one.run(context, task))
+                self.on_client(client, |client, context| client.run(context, task))
             }
             Event::Broken { peer, id } => self.broken(peer, id),
             Event::Fault(index) => self.fault(index),
@@ -203,8 +203,8 @@ impl World {
     fn deliver(&mut self, from: Peer, to: Peer, message: Message) {
         let context = &mut self.context;
         let refused = match to {
-            Peer::Server(index) => self.servers.get(index).is_none_or(|one| !one.is_up()),
-            Peer::Agent(index) => self.agents.get(index).is_none_or(|one| !one.is_up()),
+            Peer::Server(index) => self.servers.get(index).is_none_or(|server| !server.is_up()),
+            Peer::Agent(index) => self.agents.get(index).is_none_or(|agent| !agent.is_up()),
             Peer::Client(_) => false,
         };
         if context.is_broken(&message) {
@@ -222,25 +222,31 @@ impl World {
         }
         match to {
             Peer::Server(index) => {
-                self.on_server(index, |one, context| one.receive(context, from, message))
+                self.on_server(index, |server, context| server.receive(context, from, message))
             }
             Peer::Agent(index) => match (message, &mut self.volume) {
                 (Message::Replication(message), Some(volume)) => {
                     volume.receive(context, from, index, message)
                 }
-                (message, _) => self.on_agent(index, |one, context| one.receive(context, message)),
+                (message, _) => {
+                    self.on_agent(index, |agent, context| agent.receive(context, message))
+                }
             },
             Peer::Client(index) => {
-                self.on_client(index, |one, context| one.receive(context, message))
+                self.on_client(index, |client, context| client.receive(context, message))
             }
         }
     }
 
     fn broken(&mut self, peer: Peer, id: u64) {
         match peer {
-            Peer::Server(index) => self.on_server(index, |one, context| one.broken(context, id)),
-            Peer::Agent(index) => self.on_agent(index, |one, context| one.broken(context, id)),
-            Peer::Client(index) => self.on_client(index, |one, context| one.broken(context, id)),
+            Peer::Server(index) => {
+                self.on_server(index, |server, context| server.broken(context, id))
+            }
+            Peer::Agent(index) => self.on_agent(index, |agent, context| agent.broken(context, id)),
+            Peer::Client(index) => {
+                self.on_client(index, |client, context| client.broken(context, id))
+            }
         }
     }
 
@@ -277,7 +283,9 @@ impl World {
                 self.on_server(server, |server, _| server.clock_offset = wrong);
             }
             FaultAction::Transfer => self.transfer(),
-            FaultAction::Snapshot(server) => self.on_server(server, |one, _| one.take_snapshot()),
+            FaultAction::Snapshot(server) => {
+                self.on_server(server, |server, _| server.take_snapshot())
+            }
             FaultAction::RollBack(server) => self.roll_back(server),
             FaultAction::Replace(index) => {
                 if let Some(server) = self.servers.get_mut(index) {
@@ -295,7 +303,7 @@ impl World {
     }
 
     fn transfer(&mut self) {
-        let leads = |one: &&mut Server| one.member().is_some_and(|m| m.is_leader());
+        let leads = |server: &&mut Server| server.member().is_some_and(|m| m.is_leader());
         if let Some(server) = self.servers.iter_mut().find(leads) {
             server.hand_over(&mut self.context);
         }
@@ -303,7 +311,9 @@ impl World {
 
     fn roll_back(&mut self, index: usize) {
         let mut members = self.servers.iter().filter_map(Server::member);
-        if let Some(leader) = members.find(|one| one.is_leader()).map(|one| one.status()) {
+        if let Some(leader) =
+            members.find(|member| member.is_leader()).map(|member| member.status())
+        {
             self.on_server(index, |server, context| server.roll_back(context, &leader));
         }
     }

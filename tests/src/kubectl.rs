@@ -58,13 +58,13 @@ impl Kubectl {
     #[must_use]
     pub fn selected(kubeconfig: &Path) -> Vec<Self> {
         let mut all = Self::all(kubeconfig);
-        let minors = || all.iter().map(|one| one.minor);
+        let minors = || all.iter().map(|kubectl| kubectl.minor);
         let mut wanted = vec![minors().max()];
         if std::env::var_os("SKIFF_TEST_OLD_KUBECTL").is_some() {
             wanted.push(minors().min());
             wanted.push(minors().filter(|minor| *minor < PROTOBUF_BODIES_SINCE).max());
         }
-        all.retain(|one| wanted.contains(&Some(one.minor)));
+        all.retain(|kubectl| wanted.contains(&Some(kubectl.minor)));
         all
     }
 

@@ -147,7 +147,7 @@ impl Receiver {
     #[must_use]
     pub fn at(&self, path: &str) -> Vec<Received> {
         let all = self.shared.received.lock().expect("the requests");
-        all.iter().filter(|one| one.path == path).cloned().collect()
+        all.iter().filter(|request| request.path == path).cloned().collect()
     }
 }
 

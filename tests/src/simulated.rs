@@ -38,7 +38,7 @@ impl SimulatedCluster {
         wait::until("the server is a voter", WAIT_MAX, || {
             let status = self.cluster.status()?;
             let found = members(&status)
-                .filter(|one| one["role"] == "leader" || one["role"] == "voter")
+                .filter(|member| member["role"] == "leader" || member["role"] == "voter")
                 .count();
             (found == voters && status["changing"] == false).then_some(()).ok_or(status.to_string())
         });
@@ -90,7 +90,7 @@ impl SimulatedCluster {
         }
         self.wait("all pods are ready", deployments * replicas, || {
             items(&api.get(&format!("{path}?resourceVersion=0")))
-                .filter_map(|one| one["status"]["readyReplicas"].as_u64())
+                .filter_map(|workload| workload["status"]["readyReplicas"].as_u64())
                 .sum()
         });
     }

@@ -190,7 +190,7 @@ impl Options {
         }
         for round in &self.rounds {
             let plan: schedule::Plan = round.parse()?;
-            if !plan.faults.iter().all(|(one, _)| one.fits(self.machines)) {
+            if !plan.faults.iter().all(|(fault, _)| fault.fits(self.machines)) {
                 return Err(format!("`{round}` needs more machines"));
             }
         }

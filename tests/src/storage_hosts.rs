@@ -177,7 +177,7 @@ impl StorageHosts {
         wait::until(&format!("{claim}: {fact}"), RECOVERY_MAX, || {
             let volumes = self.send(&Call::get("/api/v1/persistentvolumes"))?;
             let volume = items(&volumes)
-                .find(|one| one["spec"]["claimRef"]["name"] == claim)
+                .find(|volume| volume["spec"]["claimRef"]["name"] == claim)
                 .ok_or("no volume")?;
             let record = text(&volume["metadata"]["annotations"]["skiff.io/replication"]);
             Copies::read(text(&volume["spec"]["csi"]["volumeHandle"]), &record)

@@ -257,7 +257,7 @@ fn daemons(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
     thread::scope(|scope| {
         let starting: Vec<_> =
             (0..versions.len()).map(|number| scope.spawn(move || start(number))).collect();
-        starting.into_iter().map(|one| one.join().expect("a Docker daemon starts")).collect()
+        starting.into_iter().map(|handle| handle.join().expect("a Docker daemon starts")).collect()
     })
 }
 

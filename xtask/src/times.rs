@@ -55,7 +55,8 @@ mod tests {
             <testcase classname="two" name="b::slow" time="10.25"><failure>time="70"</failure></testcase>
             <testcase name="cut off"#;
         let found = slowest_first(xml);
-        let found: Vec<_> = found.iter().map(|one| (one.seconds, one.binary, one.name)).collect();
+        let found: Vec<_> =
+            found.iter().map(|test| (test.seconds, test.binary, test.name)).collect();
         assert_eq!(found, [(10.25, "two", "b::slow"), (9.5, "one", "a::quick")]);
     }
 }

@@ -92,7 +92,7 @@ fn the_client_has_no_crate_of_the_server_or_of_a_node() {
     let command = "tree --package skiff --no-default-features --edges normal --prefix none";
     let tree = cargo(&command.split(' ').collect::<Vec<_>>());
     let ours = tree.lines().filter_map(|line| line.split(' ').next()?.strip_prefix("skiff-"));
-    let found = ours.filter(|name| banned.split(' ').any(|one| one == *name));
+    let found = ours.filter(|name| banned.split(' ').any(|part| part == *name));
     assert_none(found.map(str::to_owned));
 }
 
@@ -154,7 +154,7 @@ const ALLOWED: &[(&str, &str)] = &[
 fn dependencies_between_crates_only_go_down() {
     let up = ALLOWED.iter().flat_map(|(name, below)| {
         let package = &format!("skiff-{name}");
-        let is_allowed = |other: &str| other == *name || below.split(' ').any(|one| one == other);
+        let is_allowed = |other: &str| other == *name || below.split(' ').any(|part| part == other);
         let tree = cargo(&["tree", "--package", package, "--edges", "normal", "--prefix", "none"]);
         let names: BTreeSet<String> = tree
             .lines()
@@ -231,9 +231,11 @@ fn no_directory_imports_a_higher_layer() {
             let (mut next, mut reached) = (vec![*layer], BTreeSet::new());
             while let Some(module) = next.pop() {
                 let found = imports.get(module).into_iter().flatten();
-                next.extend(found.filter(|one| reached.insert(**one) && !layers.contains(one)));
+                next.extend(
+                    found.filter(|import| reached.insert(**import) && !layers.contains(import)),
+                );
             }
-            let higher = layers[level + 1..].iter().filter(|one| reached.contains(*one));
+            let higher = layers[level + 1..].iter().filter(|layer| reached.contains(*layer));
             wrong.extend(higher.map(|higher| format!("{name}: {layer} imports {higher}")));
         }
     }

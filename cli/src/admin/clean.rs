@@ -27,7 +27,7 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
         still.into_iter().filter(|now| gone.iter().any(|shown| shown.agent == now.agent)).collect();
     cleanup::remove(&gone, &others).await.map_err(incomplete)?;
     print::line("Removed.")?;
-    for resources in gone.iter().filter(|one| one.status == AgentStatus::Stopped) {
+    for resources in gone.iter().filter(|agent| agent.status == AgentStatus::Stopped) {
         if let Some(dir) = &resources.data_dir {
             let dir = dir.display();
             print::line(&format!("The agent's data is still in {dir}."))?;

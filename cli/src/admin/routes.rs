@@ -61,7 +61,7 @@ async fn inputs(cluster: &Cluster, namespace: Option<&str>) -> Result<Inputs, Cl
     let classes = typed(&classes);
     let mut ingresses: Vec<Ingress> = typed(&ingresses);
     let mut refused = Vec::new();
-    for ingress in ingresses.iter().filter(|one| route::is_ours(one, &classes)) {
+    for ingress in ingresses.iter().filter(|ingress| route::is_ours(ingress, &classes)) {
         let ingress_ref = IngressRef::of(ingress);
         let mut foreign = names(ingress);
         foreign.retain(|host| !owners.allows(host, &ingress_ref.namespace));
@@ -102,7 +102,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     for note in notes.iter().filter(|note| is_shown(&note.ingress)) {
         print::warning(&format!("{}: {}: {}", note.ingress, note.reason, note.message));
     }
-    for (ingress, host) in inputs.refused.iter().filter(|(one, _)| is_shown(one)) {
+    for (ingress, host) in inputs.refused.iter().filter(|(ingress_ref, _)| is_shown(ingress_ref)) {
         print::warning(&format!("{ingress}: DuplicateRoute: {host} belongs to another namespace"));
     }
     for host in &inputs.shared_hosts {
@@ -110,7 +110,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
             "an Ingress in another namespace also uses the host {host}, and may take precedence; see `skiff describe ingress`"
         ));
     }
-    for ingress in ingresses.iter().filter(|one| is_shown(&IngressRef::of(one))) {
+    for ingress in ingresses.iter().filter(|ingress| is_shown(&IngressRef::of(ingress))) {
         if let Some(why) = route::elsewhere(ingress, classes) {
             print::warning(&format!("{}: NotServed: {why}", IngressRef::of(ingress)));
         }

@@ -21,7 +21,7 @@ pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     }
     let work = tokio::task::spawn_blocking(move || match args.seeds.clone() {
         Some(seeds) => many(&args, &seeds),
-        None => one(&args),
+        None => run_seed(&args),
     });
     let ended = work.await;
     ended.map_err(|_| CliError::Failed("the simulation crashed".into()))?
@@ -41,7 +41,7 @@ fn options(args: &SimArgs, seed: u64) -> Options {
     }
 }
 
-fn one(args: &SimArgs) -> Result<(), CliError> {
+fn run_seed(args: &SimArgs) -> Result<(), CliError> {
     let report = simulate(&options(args, args.seed.unwrap_or_default()));
     if let Some(trace) = &report.trace {
         print::text(trace)?;

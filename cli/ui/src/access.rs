@@ -51,7 +51,10 @@ impl Access {
             Box::pin(discovery::register_kinds(&api.client)),
         )?;
         let mut seen = BTreeSet::new();
-        let stored = discovered.iter().filter(|one| one.is_stored).map(|one| one.kind);
+        let stored = discovered
+            .iter()
+            .filter(|discovered| discovered.is_stored)
+            .map(|discovered| discovered.kind);
         Ok(Self {
             user: text(&who, "/status/userInfo/username").into(),
             custom_kinds: stored.filter(|kind| seen.insert(kind.info().qualified())).collect(),

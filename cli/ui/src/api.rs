@@ -69,9 +69,9 @@ pub(crate) fn pods_of(key: &Key, object: &Workload) -> Option<ListOptions> {
 }
 
 fn sort_newest_first(objects: &mut [Value]) {
-    objects.sort_by_cached_key(|one| {
-        let created = one.metadata().creation_timestamp_text().to_owned();
-        (std::cmp::Reverse(created), json::name(one).to_owned())
+    objects.sort_by_cached_key(|object| {
+        let created = object.metadata().creation_timestamp_text().to_owned();
+        (std::cmp::Reverse(created), json::name(object).to_owned())
     });
 }
 
@@ -99,7 +99,11 @@ pub(crate) fn listing(kind: Kind, namespace: &str, options: &ListOptions) -> Req
 }
 
 pub(crate) fn container_names(pod: &Pod) -> impl Iterator<Item = &str> {
-    pod.spec().containers().iter().chain(pod.spec().init_containers()).map(|one| one.name())
+    pod.spec()
+        .containers()
+        .iter()
+        .chain(pod.spec().init_containers())
+        .map(|container| container.name())
 }
 
 impl Api {
@@ -153,7 +157,7 @@ impl Api {
             }
         }
         sort_newest_first(&mut pods);
-        pods.dedup_by(|one, other| json::name(one) == json::name(other));
+        pods.dedup_by(|pod, other| json::name(pod) == json::name(other));
         Ok(pods)
     }
 

@@ -23,8 +23,8 @@ pub(crate) fn secret() -> String {
 }
 
 /// Compares digests, so that the time reveals nothing about the secret.
-fn is_same(one: &str, other: &str) -> bool {
-    digest(&SHA256, one.as_bytes()).as_ref() == digest(&SHA256, other.as_bytes()).as_ref()
+fn is_same(given: &str, other: &str) -> bool {
+    digest(&SHA256, given.as_bytes()).as_ref() == digest(&SHA256, other.as_bytes()).as_ref()
 }
 
 impl Login {

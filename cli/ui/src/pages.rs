@@ -112,10 +112,10 @@ pub(crate) async fn render(view: View<'_>, cluster: &str) -> Fetched<Markup> {
                 @for name in names { option selected[link.namespace() == Some(name)] { (name) } }
             }
             input type="search" data-parameter="find" data-page=(link.to("search")) value=(link.get("find")) placeholder="Search ( / )" aria-label="Search";
-            nav aria-label="Sections" { @for one in SECTIONS.iter().filter(|one| one.is_offered(view)) {
-                @let is_current = section.is_some_and(|current| current.path == one.path);
-                a href=(link.to(one.path)) data-shortcut=(one.shortcut) title={ "Shortcut: g " (one.shortcut) } aria-current=[is_current.then_some("page")] {
-                    svg viewBox="0 0 20 20" aria-hidden="true" { path d=(one.icon) {} } (one.title)
+            nav aria-label="Sections" { @for offered in SECTIONS.iter().filter(|offered| offered.is_offered(view)) {
+                @let is_current = section.is_some_and(|current| current.path == offered.path);
+                a href=(link.to(offered.path)) data-shortcut=(offered.shortcut) title={ "Shortcut: g " (offered.shortcut) } aria-current=[is_current.then_some("page")] {
+                    svg viewBox="0 0 20 20" aria-hidden="true" { path d=(offered.icon) {} } (offered.title)
                 }
             } }
             div.tools { button type="button" data-theme-switch { "Theme" } button type="button" data-help { "Keys" } }

@@ -164,7 +164,7 @@ fn screen(screen: &Screen) -> Markup {
                 Some((style, if cell.has_contents() { cell.contents() } else { " " }))
             }).collect::<Vec<_>>();
             div {
-                @for run in cells.chunk_by(|one, other| one.0 == other.0) {
+                @for run in cells.chunk_by(|cell, other| cell.0 == other.0) {
                     @let (text, back, is_bold, is_inverse) = run.first().map(|cell| cell.0).unwrap_or_default();
                     span.{ "f" (text) }.{ "b" (back) }.bold[is_bold].inverse[is_inverse] { @for cell in run { (cell.1) } }
                 }

@@ -189,9 +189,11 @@ impl Ledger {
         now: Millis,
     ) -> Vec<Notification> {
         // A target that recovers would otherwise be told of its own failure.
-        let is_alert = |one: &&Finding| one.is_problem() && one.cause != Cause::AlertTargetFailing;
+        let is_alert =
+            |finding: &&Finding| finding.is_problem() && finding.cause != Cause::AlertTargetFailing;
         let problems = findings.iter().filter(is_alert);
-        let current: Current<'_> = problems.map(|one| ((one.cause, one.subject()), one)).collect();
+        let current: Current<'_> =
+            problems.map(|problem| ((problem.cause, problem.subject()), problem)).collect();
         self.track(findings, &current, delay, now);
         let mut groups: BTreeMap<(Transition, Cause), Vec<(Millis, &Entry)>> = BTreeMap::new();
         for entry in &self.entries {
@@ -215,16 +217,16 @@ impl Ledger {
             })
             .collect();
         for entry in &mut self.entries {
-            entry.was_due |= due.iter().any(|one| entry.is_in(one));
+            entry.was_due |= due.iter().any(|notification| entry.is_in(notification));
         }
         due
     }
 
     fn track(&mut self, findings: &[Finding], current: &Current<'_>, delay: Duration, now: Millis) {
         // A machine that is down reports nothing, which does not mean that its other problems are over.
-        let is_down = |one: &&Finding| {
+        let is_down = |finding: &&Finding| {
             matches!(
-                one.cause,
+                finding.cause,
                 Cause::QuorumAtRisk
                     | Cause::NodeUnreachable
                     | Cause::NodeNotReady
@@ -299,7 +301,7 @@ impl Entry {
 
     fn is_in(&self, notification: &Notification) -> bool {
         let mut alerts = notification.alerts.iter();
-        self.cause == notification.cause && alerts.any(|one| one.subject == self.subject)
+        self.cause == notification.cause && alerts.any(|alert| alert.subject == self.subject)
     }
 
     fn alert(&self, current: &Current<'_>) -> Alert {

@@ -166,9 +166,9 @@ impl<'a> Grouping<'a> {
     fn workloads(&self) -> impl Iterator<Item = &'a Object> + use<'a> {
         let state = &self.viewer.state;
         let lists = WORKLOADS.map(|kind| self.all(kind));
-        let workloads = lists.into_iter().flatten().filter(|one| {
-            let is_done = one.kind() == Kind::Job && one.has_condition("Complete");
-            !is_done && owners::parent(state, one).is_none()
+        let workloads = lists.into_iter().flatten().filter(|workload| {
+            let is_done = workload.kind() == Kind::Job && workload.has_condition("Complete");
+            !is_done && owners::parent(state, workload).is_none()
         });
         // This runs for every pod, so it looks nothing up.
         let pods = self.all(Kind::Pod).filter(|pod| {
@@ -206,16 +206,15 @@ impl<'a> Grouping<'a> {
         let count = pod_count(workload.kind(), &value);
         application.pods.ready += count.ready;
         application.pods.total += count.total;
-        let images = template.spec().containers().iter().map(|one| one.image());
+        let images = template.spec().containers().iter().map(|container| container.image());
         application.images.extend(images.map(str::to_owned));
         if application.version.is_none() {
             application.version =
                 workload.meta().labels.get("app.kubernetes.io/version").map(Into::into);
         }
-        let claims =
-            template.spec().volumes().iter().map(|one| {
-                (Kind::PersistentVolumeClaim, one.persistent_volume_claim().claim_name())
-            });
+        let claims = template.spec().volumes().iter().map(|volume| {
+            (Kind::PersistentVolumeClaim, volume.persistent_volume_claim().claim_name())
+        });
         let configs = config_references(template).into_iter();
         for (kind, name) in
             claims.chain(configs.map(|(kind, pointer)| (kind, text(template, &pointer))))

@@ -53,7 +53,7 @@ pub(crate) fn restart(workload: &Object, now: Millis) -> Option<Edit> {
     }
     let mut edit = Edit::of(workload).set(ANNOTATION, now.rfc3339_micro());
     // A restart is right whatever has changed meanwhile.
-    edit.operations.retain(|one| one["op"] != "test");
+    edit.operations.retain(|operation| operation["op"] != "test");
     Some(edit.described("restart the pods"))
 }
 

@@ -196,10 +196,13 @@ impl Environment {
         let variables = self
             .variables
             .values()
-            .filter(|one| {
-                one.value.as_ref().is_some_and(|value| facts.env.get(&one.name) != Some(value))
+            .filter(|variable| {
+                variable
+                    .value
+                    .as_ref()
+                    .is_some_and(|value| facts.env.get(&variable.name) != Some(value))
             })
-            .filter_map(|one| match &one.origin {
+            .filter_map(|variable| match &variable.origin {
                 Origin::Entry(key, entry) => Some((key, entry.as_str())),
                 Origin::Pod(_) => None,
             });
@@ -225,6 +228,6 @@ fn user(pod: &Value, container: &str, facts: Option<&ContainerFacts>) -> User {
 
 /// The JSON pointer of the item of a list that has a name.
 pub(crate) fn named(object: &Value, list: &str, name: &str) -> Option<String> {
-    let index = items(object, list).iter().position(|one| one["name"] == name)?;
+    let index = items(object, list).iter().position(|variable| variable["name"] == name)?;
     Some(format!("{list}/{index}"))
 }

@@ -60,7 +60,7 @@ struct Message {
 pub(crate) struct Messages(Vec<Message>);
 
 fn is_one_of(word: &str, list: &str) -> bool {
-    list.split(' ').any(|one| one.eq_ignore_ascii_case(word))
+    list.split(' ').any(|part| part.eq_ignore_ascii_case(word))
 }
 
 fn has_phrase(line: &str, list: &str) -> bool {
@@ -128,7 +128,7 @@ fn is_request(line: &str) -> bool {
 
 fn weigh(line: &str) -> Weight {
     let mut words = line
-        .split(|one: char| !one.is_ascii_alphanumeric())
+        .split(|character: char| !character.is_ascii_alphanumeric())
         .filter(|word| word.starts_with(char::is_alphabetic));
     let own = words.by_ref().take(LEVEL_WORDS).find_map(level);
     match own {
@@ -185,7 +185,7 @@ fn from_json(line: &str) -> Option<Message> {
 
 /// What repeats in a message whose times and counters change.
 fn shape(message: &Message) -> String {
-    let words = message.text.split(|one: char| !one.is_alphanumeric());
+    let words = message.text.split(|character: char| !character.is_alphanumeric());
     words.filter(|word| !word.contains(char::is_numeric)).collect()
 }
 
@@ -208,7 +208,8 @@ impl Messages {
             if ends_traceback {
                 message.weight = Weight::Exception;
             }
-            let is_stamped = line.starts_with(|one: char| one.is_numeric() || "[{".contains(one))
+            let is_stamped = line
+                .starts_with(|character: char| character.is_numeric() || "[{".contains(character))
                 || line.contains("level=")
                 || is_request(&line);
             let rest = match line.find("DETAIL: ") {
@@ -232,8 +233,8 @@ impl Messages {
     /// Drops the errors that a working pod prints too, unless no other one is left.
     pub(crate) fn without(mut self, working: &Self) -> Self {
         let known: BTreeSet<_> = working.0.iter().map(shape).collect();
-        let is_new = |one: &Message| !known.contains(&shape(one));
-        if self.0.iter().any(|one| one.weight >= Weight::Worded && is_new(one)) {
+        let is_new = |message: &Message| !known.contains(&shape(message));
+        if self.0.iter().any(|message| message.weight >= Weight::Worded && is_new(message)) {
             self.0.retain(is_new);
         }
         self
@@ -253,9 +254,9 @@ impl Messages {
 
     /// The errors at the end that stand close together, newest first. Warnings count only if no error is a sure one.
     fn last_errors(&self) -> Vec<&Message> {
-        let is_sure = self.0.iter().any(|one| one.weight >= Weight::Level);
+        let is_sure = self.0.iter().any(|message| message.weight >= Weight::Level);
         let least = if is_sure { Weight::Worded } else { Weight::Warning };
-        let errors = self.0.iter().rev().enumerate().filter(|(_, one)| one.weight >= least);
+        let errors = self.0.iter().rev().enumerate().filter(|(_, message)| message.weight >= least);
         let mut found = Vec::new();
         let mut shapes = BTreeSet::new();
         let mut previous = None;
@@ -270,7 +271,7 @@ impl Messages {
     }
 
     pub(crate) fn has_error(&self) -> bool {
-        self.0.iter().any(|one| one.weight >= Weight::Worded)
+        self.0.iter().any(|message| message.weight >= Weight::Worded)
     }
 
     /// The surest of the last errors, and a second one that may explain it: the newest of their group, or else the
@@ -278,18 +279,22 @@ impl Messages {
     pub(crate) fn quote(&self) -> Vec<String> {
         let errors = self.last_errors();
         // Of several that are equally sure, this is the newest.
-        let Some(main) = errors.iter().copied().rev().max_by_key(|one| one.weight) else {
+        let Some(main) = errors.iter().copied().rev().max_by_key(|message| message.weight) else {
             return Vec::new();
         };
-        let is_other = |one: &&Message| !std::ptr::eq(*one, main);
+        let is_other = |message: &&Message| !std::ptr::eq(*message, main);
         let newest = errors.first().copied().filter(is_other);
         let second = newest.or(errors.last().copied().filter(is_other));
-        [main].into_iter().chain(second).map(|one| one_line(&one.text, QUOTED_MAX)).collect()
+        [main]
+            .into_iter()
+            .chain(second)
+            .map(|message| one_line(&message.text, QUOTED_MAX))
+            .collect()
     }
 
     /// The last message that is not a request.
     pub(crate) fn last(&self) -> Option<String> {
-        let last = self.0.iter().rfind(|one| !is_request(&one.text))?;
+        let last = self.0.iter().rfind(|message| !is_request(&message.text))?;
         Some(one_line(&last.text, QUOTED_MAX))
     }
 }

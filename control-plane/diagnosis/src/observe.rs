@@ -59,7 +59,8 @@ pub struct Observations {
 impl Observations {
     /// Whether a server runs on a node's machine.
     pub(crate) fn shares_machine(&self, server: &str, node: &Object) -> bool {
-        let advertised = self.server_addresses.get(server).and_then(|one| one.rsplit_once(':'));
+        let advertised =
+            self.server_addresses.get(server).and_then(|address| address.rsplit_once(':'));
         let host = advertised.map_or("", |(host, _)| host);
         let address = node.node().and_then(|view| view.address);
         let is_same = |own: IpAddr| !own.is_loopback() && host.parse() == Ok(own);
@@ -78,7 +79,7 @@ pub type Answers = BTreeMap<String, Answer>;
 
 impl Observer for Answers {
     fn answer(&self, inquiries: &[Inquiry]) -> Vec<Option<Answer>> {
-        inquiries.iter().map(|one| self.get(&one.id()).cloned()).collect()
+        inquiries.iter().map(|inquiry| self.get(&inquiry.id()).cloned()).collect()
     }
 }
 
@@ -148,7 +149,7 @@ impl Inquiry {
     pub fn id(&self) -> String {
         let run =
             |pod: &Object| format!("{} {}", pod.meta().uid, pod.last_exit().unwrap_or_default().0);
-        let version = |one: &Object| format!("{} {}", one.key(), one.revision());
+        let version = |object: &Object| format!("{} {}", object.key(), object.revision());
         match self {
             Self::Node(name) => format!("node {name}"),
             Self::Image(node, image) => format!("image {node} {image}"),

@@ -120,13 +120,13 @@ impl Output {
 
     /// The words of the quotation that could be names of variables.
     pub(crate) fn identifiers(&self) -> impl Iterator<Item = &str> {
-        let is_separator = |one: char| !one.is_ascii_alphanumeric() && one != '_';
+        let is_separator = |character: char| !character.is_ascii_alphanumeric() && character != '_';
         self.quote.iter().flat_map(move |line| line.split(is_separator))
     }
 
     /// Whether the quotation has a text as whole words.
     pub(crate) fn names(&self, text: &str) -> bool {
-        let is_inner = |one: char| one.is_alphanumeric() || "_-".contains(one);
+        let is_inner = |character: char| character.is_alphanumeric() || "_-".contains(character);
         let is_whole = |line: &str, start: usize| {
             let before = line.get(..start).unwrap_or_default();
             let after = line.get(start + text.len()..).unwrap_or_default();
@@ -143,14 +143,15 @@ impl Output {
     }
 }
 
-pub(crate) const fn is_host_character(one: char) -> bool {
-    one.is_ascii_alphanumeric() || matches!(one, '-' | '.')
+pub(crate) const fn is_host_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || matches!(character, '-' | '.')
 }
 
 /// The absolute paths in a line, last first: a message starts with the program's own name. One with the number of a
 /// line is where the error was raised, and is left out.
 pub(crate) fn paths(line: &str) -> impl Iterator<Item = &str> {
-    let words = line.rsplit(|one: char| !one.is_alphanumeric() && !"/._-+@".contains(one));
+    let words = line
+        .rsplit(|character: char| !character.is_alphanumeric() && !"/._-+@".contains(character));
     let is_source = move |word: &str| {
         let after = line.split_once(word).map_or("", |(_, rest)| rest);
         after.starts_with(" on line")

@@ -162,7 +162,7 @@ impl Problem {
             lines.push(("", self.summary.as_str()));
             lines.extend(["It says", "And"].into_iter().zip(quote));
         }
-        lines.extend(self.guess.iter().map(|one| ("Perhaps", &*one.summary)));
+        lines.extend(self.guess.iter().map(|problem| ("Perhaps", &*problem.summary)));
         lines
     }
 
@@ -273,7 +273,7 @@ impl Problem {
         }
         self.guess.iter_mut().for_each(|guess| guess.finish());
         let lines = self.evidence.iter_mut().chain(&mut self.log).chain(&mut self.field);
-        let offers = self.candidates.iter_mut().map(|one| &mut one.summary);
+        let offers = self.candidates.iter_mut().map(|repair| &mut repair.summary);
         for text in lines.chain(offers).chain([&mut self.summary, &mut self.fix]) {
             *text = one_line(text, LINE_MAX);
         }

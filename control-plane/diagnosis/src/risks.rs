@@ -134,15 +134,24 @@ fn subjects<'a>(context: Context<'a>, only: Option<&str>) -> Vec<Subject<'a>> {
         applications::list(context.viewer, only, &context.observed.gateways, &|_| None).items;
     let is_clone =
         |name: &str| state.get(&Key::cluster(Kind::Namespace, name)).is_some_and(clones::is_clone);
-    all.retain(|one| one.namespace != "kube-system" && !is_clone(&one.namespace));
+    all.retain(|application| {
+        application.namespace != "kube-system" && !is_clone(&application.namespace)
+    });
     let subject = |application: Application| {
-        let get = |one: &Reference| {
-            state.get(&Key::new(Kind::by_name(&one.kind)?, &one.namespace, &one.name))
+        let get = |reference: &Reference| {
+            state.get(&Key::new(
+                Kind::by_name(&reference.kind)?,
+                &reference.namespace,
+                &reference.name,
+            ))
         };
         let members = application.members.iter().filter_map(get);
         Subject {
-            workloads: members.clone().filter(|one| WORKLOADS.contains(&one.kind())).collect(),
-            claims: members.filter(|one| one.kind() == Kind::PersistentVolumeClaim).collect(),
+            workloads: members
+                .clone()
+                .filter(|member| WORKLOADS.contains(&member.kind()))
+                .collect(),
+            claims: members.filter(|member| member.kind() == Kind::PersistentVolumeClaim).collect(),
             application,
         }
     };
@@ -155,7 +164,7 @@ fn holders(state: &State, claim: &Object) -> Vec<String> {
         return record.healthy().map(str::to_owned).collect();
     }
     let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
-    let managed = stored.filter(|one| contents::is_managed(PersistentVolume::of(one)));
+    let managed = stored.filter(|volume| contents::is_managed(PersistentVolume::of(volume)));
     managed.as_ref().and_then(volume::node).map(str::to_owned).into_iter().collect()
 }
 
@@ -177,11 +186,13 @@ impl Subject<'_> {
                 return Data::Kept;
             }
             let name = points::name_of(claim.key());
-            let own = points.iter().filter(|one| one.claim == name && one.role == Role::Backup);
-            let left = own.filter(|one| {
-                one.standing != Standing::Unreachable && !one.node.as_deref().is_some_and(is_lost)
+            let own =
+                points.iter().filter(|point| point.claim == name && point.role == Role::Backup);
+            let left = own.filter(|point| {
+                point.standing != Standing::Unreachable
+                    && !point.node.as_deref().is_some_and(is_lost)
             });
-            let newest = left.filter_map(|one| Millis::parse(&one.taken)).max();
+            let newest = left.filter_map(|point| Millis::parse(&point.taken)).max();
             newest
                 .map_or(Data::Lost, |at| Data::Backup { seconds: context.now.since(at).as_secs() })
         };
@@ -198,36 +209,39 @@ impl Subject<'_> {
     fn downtime(&self, plan: &Plan, has_gateway: bool) -> (Downtime, Vec<String>) {
         let members = &self.application.members;
         // A Job ends by design, and serves nobody.
-        let serves =
-            |one: &Reference| members.contains(one) && !["Job", "CronJob"].contains(&&*one.kind);
-        let own = plan.availability.iter().filter(|one| serves(&one.workload));
+        let serves = |reference: &Reference| {
+            members.contains(reference) && !["Job", "CronJob"].contains(&&*reference.kind)
+        };
+        let own = plan.availability.iter().filter(|availability| serves(&availability.workload));
         let mut all: Vec<_> = own
-            .filter(|one| one.before > 0 && one.lowest == 0)
-            .map(|one| {
-                let downtime = match (one.after, plan.settled) {
-                    (1.., _) => Downtime::Failover { seconds: one.down_seconds },
+            .filter(|availability| availability.before > 0 && availability.lowest == 0)
+            .map(|availability| {
+                let downtime = match (availability.after, plan.settled) {
+                    (1.., _) => Downtime::Failover { seconds: availability.down_seconds },
                     (_, true) => Downtime::UntilRepaired,
                     (_, false) => Downtime::Unknown,
                 };
-                (downtime, one.workload.name.clone())
+                (downtime, availability.workload.name.clone())
             })
             .collect();
         // Nothing replaces a pod without a workload.
-        let blocked = plan.blocked.iter().map(|one| &one.object);
-        let lost = blocked.filter(|one| one.kind == "Pod" && serves(one));
-        all.extend(lost.map(|one| (Downtime::UntilRepaired, one.name.clone())));
-        let is_down = |one: &&&Object| {
-            let pods = applications::pod_count(one.kind(), &one.to_value());
+        let blocked = plan.blocked.iter().map(|remark| &remark.object);
+        let lost = blocked.filter(|reference| reference.kind == "Pod" && serves(reference));
+        all.extend(lost.map(|reference| (Downtime::UntilRepaired, reference.name.clone())));
+        let is_down = |workload: &&&Object| {
+            let pods = applications::pod_count(workload.kind(), &workload.to_value());
             pods.total > 0 && pods.ready == 0
         };
         let down = self.workloads.iter().filter(is_down);
-        all.extend(down.map(|one| (Downtime::Unknown, one.key().name.to_string())));
-        if !has_gateway && members.iter().any(|one| one.kind == "Ingress") {
+        all.extend(down.map(|workload| (Downtime::Unknown, workload.key().name.to_string())));
+        if !has_gateway && members.iter().any(|reference| reference.kind == "Ingress") {
             all.push((Downtime::UntilRepaired, "the only gateway".to_owned()));
         }
         let unaffected = if plan.settled { Downtime::None } else { Downtime::Unknown };
-        let worst = all.iter().map(|(one, _)| *one).max().unwrap_or(unaffected);
-        all.retain(|(one, _)| std::mem::discriminant(one) == std::mem::discriminant(&worst));
+        let worst = all.iter().map(|(downtime, _)| *downtime).max().unwrap_or(unaffected);
+        all.retain(|(downtime, _)| {
+            std::mem::discriminant(downtime) == std::mem::discriminant(&worst)
+        });
         (worst, all.into_iter().map(|(_, name)| name).collect())
     }
 }

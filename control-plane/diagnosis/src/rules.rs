@@ -98,7 +98,7 @@ struct Progress {
 }
 
 fn holds<'a>(object: &'a Value, condition: &str, status: &str) -> Option<&'a Condition> {
-    object.condition(condition).filter(|one| one.status() == status)
+    object.condition(condition).filter(|condition| condition.status() == status)
 }
 
 fn seconds(count: i64) -> Duration {
@@ -156,7 +156,7 @@ impl<'a> Classifier<'a> {
             }
             (Some(object), None) => self.follow(object),
         };
-        found.iter_mut().for_each(|one| self.complete_advice(one));
+        found.iter_mut().for_each(|problem| self.complete_advice(problem));
         if self.progress.borrow().visits > VISITS_MAX {
             let problem =
                 Problem::new(Cause::Incomplete, key, "", "It has too many parts to examine.");
@@ -169,12 +169,12 @@ impl<'a> Classifier<'a> {
     /// The problems that clients have on their way to a workload, a pod or a Service.
     pub(crate) fn examine_fronts(&self, key: &Key) -> Vec<Problem> {
         let fronts = self.state.get(key).map(|object| self.fronts(object));
-        let all = fronts.into_iter().flatten().flat_map(|one| self.examine(one.key(), None));
-        let is_on_the_way = |one: &Problem| {
-            let mut pods = one.chain.iter().filter(|step| step.kind == "Pod");
+        let all = fronts.into_iter().flatten().flat_map(|front| self.examine(front.key(), None));
+        let is_on_the_way = |problem: &Problem| {
+            let mut pods = problem.chain.iter().filter(|step| step.kind == "Pod");
             key.kind != Kind::Pod || pods.all(|pod| *pod == key.into())
         };
-        all.filter(|one| one.is_alarming() && is_on_the_way(one)).collect()
+        all.filter(|problem| problem.is_alarming() && is_on_the_way(problem)).collect()
     }
 
     /// The problems of an object and of what it depends on.
@@ -220,7 +220,7 @@ impl<'a> Classifier<'a> {
 
     /// Whether the chain so far has an object of this kind.
     fn came_through(&self, kind: Kind) -> bool {
-        self.progress.borrow().path.iter().any(|one| one.kind == kind)
+        self.progress.borrow().path.iter().any(|key| key.kind == kind)
     }
 
     /// Records a check that passed.
@@ -242,7 +242,7 @@ impl<'a> Classifier<'a> {
     }
 
     fn is_routed(&self, workload: &Object) -> bool {
-        self.fronts(workload).iter().any(|one| one.kind() == Kind::Ingress)
+        self.fronts(workload).iter().any(|front| front.kind() == Kind::Ingress)
     }
 
     /// Records an error that a running program keeps printing, unless the gateways can tell whether that program works.
@@ -288,7 +288,7 @@ impl<'a> Classifier<'a> {
     }
 
     fn names(&self, kind: Kind, namespace: &str) -> Vec<&'a str> {
-        self.list(kind, namespace).into_iter().map(|one| &*one.key().name).collect()
+        self.list(kind, namespace).into_iter().map(|object| &*object.key().name).collect()
     }
 
     /// The Events of objects whose names start with this one's, newest first.

@@ -80,7 +80,7 @@ pub fn namespaces<'a>(viewer: &'a Viewer, only: Option<&str>) -> Vec<&'a str> {
     viewer
         .state
         .list(Kind::Namespace, None)
-        .map(|one| &*one.key().name)
+        .map(|namespace| &*namespace.key().name)
         .filter(|name| only.is_none_or(|only| only == *name) && viewer.may_list(Kind::Pod, name))
         .collect()
 }
@@ -137,19 +137,19 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         None => classifier
             .cluster()
             .into_iter()
-            .filter(|one| is_visible(viewer, only, &one.object))
+            .filter(|problem| is_visible(viewer, only, &problem.object))
             .collect(),
     });
     outcomes.iter_mut().for_each(redact);
     let problems = roots
         .iter()
         .zip(&outcomes)
-        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |one| (*root, one)))
-        .filter(|(_, one)| !one.is_passing());
-    let findings = fold(entries(problems.clone()), problems.map(|(_, one)| one));
+        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |problem| (*root, problem)))
+        .filter(|(_, problem)| !problem.is_passing());
+    let findings = fold(entries(problems.clone()), problems.map(|(_, problem)| problem));
     let unchecked: BTreeSet<_> = outcomes.into_iter().flat_map(unquoted_notes).collect();
     let unchecked = notes(scope.unchecked().chain(unchecked));
-    let healthy = !findings.iter().any(|one| one.finding.is_problem());
+    let healthy = !findings.iter().any(|entry| entry.finding.is_problem());
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
     Status {
         healthy,
@@ -161,8 +161,9 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         nodes: (only.is_none() && viewer.may_list(Kind::Node, ""))
             .then(|| count(nodes.map(|view| view.ready))),
         pods: Some(scope.pods),
-        alert_targets: is_whole
-            .then(|| count(alerts::targets(state).iter().map(|one| one.ledger.error.is_none()))),
+        alert_targets: is_whole.then(|| {
+            count(alerts::targets(state).iter().map(|stored| stored.ledger.error.is_none()))
+        }),
         ..Status::default()
     }
 }
@@ -212,13 +213,13 @@ pub(crate) fn entries<'a>(
             entry
         })
         .collect();
-    all.sort_by_key(|one| one.finding.severity);
+    all.sort_by_key(|entry| entry.finding.severity);
     all
 }
 
 /// Makes one finding of a pod's failure and the symptoms that follow from it.
 fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) -> Vec<Entry> {
-    let identity = |one: &Finding| (one.cause, one.subject().clone());
+    let identity = |symptom: &Finding| (symptom.cause, symptom.subject().clone());
     let mut origins = BTreeMap::new();
     let mut roots = BTreeSet::new();
     for problem in problems {
@@ -226,17 +227,18 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
         match problem.symptoms.split_first().filter(|(first, _)| first.object.kind == "Pod") {
             Some((first, rest)) => {
                 roots.insert(identity(first));
-                origins.extend(rest.iter().map(|one| (identity(one), identity(first))));
+                origins.extend(rest.iter().map(|finding| (identity(finding), identity(first))));
             }
             None => roots.extend(problem.symptoms.iter().map(identity)),
         }
     }
     // A rollout can be stuck first, and its alert would then seem to recover.
     origins.retain(|own, _| !roots.contains(own) && own.0 != Cause::RolloutStuck);
-    let is_effect = |one: &mut Entry| origins.contains_key(&identity(&one.finding));
+    let is_effect = |entry: &mut Entry| origins.contains_key(&identity(&entry.finding));
     for Entry { finding, .. } in all.extract_if(.., is_effect).collect::<Vec<_>>() {
         let origin = origins.get(&identity(&finding));
-        if let Some(entry) = all.iter_mut().find(|one| Some(&identity(&one.finding)) == origin) {
+        if let Some(entry) = all.iter_mut().find(|entry| Some(&identity(&entry.finding)) == origin)
+        {
             entry.finding.severity = entry.finding.severity.min(finding.severity);
             if finding.cause == Cause::RouteFailing {
                 entry.finding.evidence += &format!(" Requests to {} fail.", finding.object);
@@ -244,7 +246,7 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
             entry.effects.push(finding);
         }
     }
-    all.sort_by_key(|one| one.finding.severity);
+    all.sort_by_key(|entry| entry.finding.severity);
     all
 }
 

@@ -54,10 +54,11 @@ pub(crate) fn workload(app: &str, replicas: u32, pod: Value) -> Value {
 
 impl World {
     pub(crate) fn of(objects: impl IntoIterator<Item = Value>, recording: Recording) -> Self {
-        let objects = objects.into_iter().map(|one| {
-            let revision =
-                one["metadata"]["resourceVersion"].as_str().map_or(1, |text| text.parse().unwrap());
-            Object::from_value(one).unwrap().with_revision(Revision(revision))
+        let objects = objects.into_iter().map(|object| {
+            let revision = object["metadata"]["resourceVersion"]
+                .as_str()
+                .map_or(1, |text| text.parse().unwrap());
+            Object::from_value(object).unwrap().with_revision(Revision(revision))
         });
         Self { viewer: Viewer::admin(State::restore(Revision(1 << 30), objects)), recording }
     }
@@ -188,7 +189,8 @@ impl World {
             return self.admit(fork, key.kind, Operation::Create(&key.namespace, value)).ok();
         }
         let path = request.path.split('?').next()?;
-        let old = fork.state.objects().find(|one| crate::edit::path_of(one.key()) == path)?.clone();
+        let old =
+            fork.state.objects().find(|object| crate::edit::path_of(object.key()) == path)?.clone();
         if request.method == "DELETE" {
             return self.admit_deletion(fork, &old).ok();
         }
@@ -206,7 +208,7 @@ impl World {
         let works = |candidate: &&Repair| {
             let mut fork = self.fork();
             let is_admitted =
-                candidate.requests.iter().all(|one| self.send(&mut fork, one).is_some());
+                candidate.requests.iter().all(|request| self.send(&mut fork, request).is_some());
             is_admitted
                 && why::cures(self.context(), question, problem, candidate, &fork, self.limits())
         };
@@ -217,8 +219,11 @@ impl World {
     fn diagnose(&self, question: &Question) -> Result<Option<Problem>, String> {
         let first = why::explain(self.context(), question).problems.into_iter().next();
         let status = crate::status::survey(self.context(), None);
-        let mut causes =
-            status.findings.iter().filter(|one| one.finding.is_problem()).map(|one| one.root_cause);
+        let mut causes = status
+            .findings
+            .iter()
+            .filter(|entry| entry.finding.is_problem())
+            .map(|entry| entry.root_cause);
         let agrees = match &first {
             Some(problem) => {
                 !problem.is_alarming() || causes.any(|cause| cause == Some(problem.cause))
@@ -228,7 +233,7 @@ impl World {
         if !agrees {
             return Err(format!(
                 "why has {:?}, but status has {:?}",
-                first.map(|one| one.summary),
+                first.map(|problem| problem.summary),
                 status.findings
             ));
         }

@@ -15,10 +15,12 @@ const WORD_MAX: usize = 40;
 
 /// Shortens untrusted text, and replaces its line breaks and other control characters.
 pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
-    let is_break = |one: char| one.is_control() || matches!(one, '\u{2028}' | '\u{2029}');
+    let is_break =
+        |character: char| character.is_control() || matches!(character, '\u{2028}' | '\u{2029}');
     let mut rest = text.trim_end().chars();
     let kept = rest.by_ref().take(characters_max);
-    let mut line: String = kept.map(|one| if is_break(one) { ' ' } else { one }).collect();
+    let mut line: String =
+        kept.map(|character| if is_break(character) { ' ' } else { character }).collect();
     if let Some(next) = rest.next() {
         let last_space = line.rfind(' ').filter(|at| line.len() - at <= WORD_MAX);
         if let Some(at) = last_space
@@ -59,7 +61,7 @@ pub(crate) fn listed(items: impl IntoIterator<Item = impl ToString>) -> String {
     const SHOWN: usize = 6;
     let mut items = items.into_iter();
     let shown =
-        items.by_ref().take(SHOWN).map(|one| one.to_string()).collect::<Vec<_>>().join(", ");
+        items.by_ref().take(SHOWN).map(|item| item.to_string()).collect::<Vec<_>>().join(", ");
     match items.count() {
         0 if shown.is_empty() => "none".into(),
         0 => shown,
@@ -83,17 +85,18 @@ pub(crate) fn pairs(labels: &Labels) -> String {
 }
 
 /// Whether two names differ by no more than case, separators or a typing error.
-pub(crate) fn resembles(one: &str, other: &str) -> bool {
-    if one.len().max(other.len()) > COMPARED_MAX {
+pub(crate) fn resembles(first: &str, other: &str) -> bool {
+    if first.len().max(other.len()) > COMPARED_MAX {
         return false;
     }
-    let [one, other] = [one, other].map(|name| name.to_lowercase().replace(['-', '_', '.'], ""));
-    let allowed = match one.len().max(other.len()) {
+    let [entry, other] =
+        [first, other].map(|name| name.to_lowercase().replace(['-', '_', '.'], ""));
+    let allowed = match entry.len().max(other.len()) {
         0..2 => 0,
         2..8 => 1,
         8.. => 2,
     };
-    strsim::osa_distance(&one, &other) <= allowed
+    strsim::osa_distance(&entry, &other) <= allowed
 }
 
 /// The only candidate that [`resembles`] a name, or else the only one that extends or shortens it.
@@ -101,7 +104,7 @@ pub(crate) fn intended<'a>(
     name: &str,
     candidates: impl IntoIterator<Item = &'a str>,
 ) -> Option<&'a str> {
-    let mut all: Vec<_> = candidates.into_iter().filter(|one| *one != name).collect();
+    let mut all: Vec<_> = candidates.into_iter().filter(|candidate| *candidate != name).collect();
     all.sort_unstable();
     all.dedup();
     let extends = |long: &str, short: &str| {
@@ -109,8 +112,9 @@ pub(crate) fn intended<'a>(
         short.len() > 1 && (long.starts_with(&short) || long.ends_with(&short))
     };
     let all = all.into_iter();
-    only(all.clone().filter(|one| resembles(name, one)))
-        .or_else(|| only(all.filter(|one| extends(name, one) || extends(one, name))))
+    only(all.clone().filter(|candidate| resembles(name, candidate))).or_else(|| {
+        only(all.filter(|candidate| extends(name, candidate) || extends(candidate, name)))
+    })
 }
 
 /// The item, if there is exactly one.

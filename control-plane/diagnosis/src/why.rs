@@ -81,9 +81,9 @@ pub(crate) fn notes(all: impl IntoIterator<Item = String>) -> Vec<String> {
 impl Explanation {
     fn new(object: Reference, outcome: Outcome) -> Self {
         let mut problems = outcome.problems;
-        problems.sort_by_key(|one| one.severity);
+        problems.sort_by_key(|problem| problem.severity);
         let mut seen = BTreeSet::new();
-        problems.retain(|one| seen.insert(one.identity()));
+        problems.retain(|problem| seen.insert(problem.identity()));
         problems.truncate(PROBLEMS_MAX);
         problems.iter_mut().for_each(Problem::finish);
         let errors = outcome
@@ -117,7 +117,7 @@ impl Explanation {
 fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Purpose) -> Outcome {
     let key = &question.object;
     let is_namespace = key.kind == Kind::Namespace
-        && state.get(key).is_some_and(|one| one.meta().deletion.is_none());
+        && state.get(key).is_some_and(|object| object.meta().deletion.is_none());
     if is_namespace || project_of(state, key).is_some() {
         return survey(context, state, key, purpose);
     }
@@ -151,11 +151,11 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
     let label = |root: &Key| state.get(root)?.meta().labels.get(release::COMPOSE_PROJECT);
     roots.retain(|root| project.is_none() || label(root) == project);
     let records: Vec<_> =
-        release::records(state, Some(namespace)).map(|(one, _)| one.key().clone()).collect();
+        release::records(state, Some(namespace)).map(|(object, _)| object.key().clone()).collect();
     roots.extend(
-        records
-            .iter()
-            .filter(|one| (project.is_none() || *one == key) && context.viewer.may_get(one)),
+        records.iter().filter(|record| {
+            (project.is_none() || *record == key) && context.viewer.may_get(record)
+        }),
     );
     let classifier = Classifier::new(
         context,
@@ -165,16 +165,22 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
     let mut whole = Outcome::default();
     let mut mentioned = BTreeSet::new();
     for outcome in classifier.classify(&roots, |root| classifier.examine(root, None)) {
-        let (found, intended): (Vec<Problem>, Vec<Problem>) =
-            outcome.problems.into_iter().partition(|one| one.is_alarming() || one.is_passing());
+        let (found, intended): (Vec<Problem>, Vec<Problem>) = outcome
+            .problems
+            .into_iter()
+            .partition(|problem| problem.is_alarming() || problem.is_passing());
         whole.problems.extend(
-            found.into_iter().map(|one| if project.is_none() { one.below(key) } else { one }),
+            found
+                .into_iter()
+                .map(|problem| if project.is_none() { problem.below(key) } else { problem }),
         );
         whole.unchecked.extend(outcome.unchecked);
         whole.doubts.extend(outcome.doubts);
         whole.repeated_errors.extend(outcome.repeated_errors);
         mentioned.extend(
-            intended.iter().map(|one| format!("No alarm for {}: {}", one.object, one.summary)),
+            intended
+                .iter()
+                .map(|problem| format!("No alarm for {}: {}", problem.object, problem.summary)),
         );
     }
     whole
@@ -207,7 +213,7 @@ pub fn explain_server(context: Context<'_>, name: &str) -> Explanation {
 
 /// Looks up the last change for each problem.
 pub fn add_last_changes(context: Context<'_>, explanation: &mut Explanation) {
-    for problem in explanation.problems.iter_mut().filter(|one| one.last_change.is_none()) {
+    for problem in explanation.problems.iter_mut().filter(|problem| problem.last_change.is_none()) {
         let inquiry = Inquiry::Changes(problem.sources.clone());
         if let Some(Some(Answer::Changes(all))) = context.observer.answer(&[inquiry]).pop() {
             let field = problem.field.as_deref().and_then(|field| field.split('[').next());
@@ -215,15 +221,18 @@ pub fn add_last_changes(context: Context<'_>, explanation: &mut Explanation) {
                 change
                     .fields
                     .iter()
-                    .any(|one| field.is_some_and(|field| one.path.starts_with(field)))
+                    .any(|change| field.is_some_and(|field| change.path.starts_with(field)))
             };
             // A later change of labels or annotations is seldom the cause.
             let is_substantial = |change: &&EditView| {
                 change.fields.is_empty()
-                    || change.fields.iter().any(|one| !one.path.starts_with("metadata."))
+                    || change.fields.iter().any(|change| !change.path.starts_with("metadata."))
             };
-            problem.last_change =
-                all.iter().find(|one| touches(one) || is_substantial(one)).or(all.first()).cloned();
+            problem.last_change = all
+                .iter()
+                .find(|edit| touches(edit) || is_substantial(edit))
+                .or(all.first())
+                .cloned();
         }
     }
 }
@@ -244,5 +253,5 @@ pub fn cures(
         return false;
     }
     let left = answer(context, &state, question, Purpose::Forecast).problems;
-    !candidate.tested || left.iter().all(|one| one.identity() != problem.identity())
+    !candidate.tested || left.iter().all(|other| other.identity() != problem.identity())
 }

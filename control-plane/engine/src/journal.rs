@@ -81,7 +81,7 @@ impl Edit {
     }
 
     fn bytes(&self) -> usize {
-        self.was.iter().chain(&self.now).map(|one| one.body().len()).sum()
+        self.was.iter().chain(&self.now).map(|object| object.body().len()).sum()
     }
 
     fn changed_paths(&self) -> &BTreeSet<String> {
@@ -89,7 +89,7 @@ impl Edit {
             let sides = self.was.iter().zip(&self.now);
             let changes =
                 sides.flat_map(|(was, now)| diff::fields(&was.to_value(), &now.to_value()));
-            changes.map(|one| one.path).collect()
+            changes.map(|change| change.path).collect()
         })
     }
 

@@ -69,7 +69,7 @@ impl Call {
     /// A stored object with the fields of the request's version.
     pub(super) async fn converted(&self, object: &Object) -> Result<Object, Status> {
         match self.converter() {
-            Some(converter) => Box::pin(converter.one(object)).await,
+            Some(converter) => Box::pin(converter.convert_object(object)).await,
             None => Ok(object.clone()),
         }
     }
@@ -115,7 +115,7 @@ impl Converter {
         Ok(())
     }
 
-    async fn one(&self, object: &Object) -> Result<Object, Status> {
+    async fn convert_object(&self, object: &Object) -> Result<Object, Status> {
         let mut object = object.clone();
         self.all(vec![&mut object]).await?;
         Ok(object)
@@ -172,8 +172,8 @@ impl Converter {
             return Ok(admitted.object().clone());
         };
         let api = Arc::clone(&self.api);
-        let stored = Self { api, to }.one(admitted.object()).await?;
-        let shown = self.one(&stored).await?;
+        let stored = Self { api, to }.convert_object(admitted.object()).await?;
+        let shown = self.convert_object(&stored).await?;
         admitted.store_as(state, stored);
         Ok(shown)
     }

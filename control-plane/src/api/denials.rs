@@ -41,7 +41,7 @@ impl Denials {
         ];
         let request = request.map(|part| part.chars().take(NAME_MAX).collect());
         let mut all = lock(&self.0);
-        all.retain(|(_, one)| one.pod != pod);
+        all.retain(|(_, denial)| denial.pod != pod);
         if all.len() == PODS_MAX {
             all.pop_front();
         }
@@ -61,8 +61,8 @@ impl Denials {
         let prefix = namespace.map(|name| skiff_engine::rbac::user(name, "")).unwrap_or_default();
         let all = lock(&self.0);
         all.iter()
-            .filter(|(at, one)| at.elapsed() < KEPT_FOR && one.user.starts_with(&prefix))
-            .map(|(_, one)| one.clone())
+            .filter(|(at, denial)| at.elapsed() < KEPT_FOR && denial.user.starts_with(&prefix))
+            .map(|(_, denial)| denial.clone())
             .collect()
     }
 }

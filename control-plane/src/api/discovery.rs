@@ -127,7 +127,7 @@ pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Respons
         let parts = subresources(of);
         resources.extend(parts.map(|part| subresource(of, *part)));
     }
-    resources.extend(computed(&version.group).map(|one| one.plain()));
+    resources.extend(computed(&version.group).map(|computed| computed.plain()));
     let list = json!({
         "kind": "APIResourceList",
         "apiVersion": "v1",
@@ -312,8 +312,9 @@ impl Group {
             .iter()
             .map(|(version, kinds)| {
                 let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
-                resources
-                    .extend(computed(&self.name).map(|one| one.aggregated(&self.name, version)));
+                resources.extend(
+                    computed(&self.name).map(|computed| computed.aggregated(&self.name, version)),
+                );
                 let own = (!resources.is_empty()).then(|| Value::from(resources));
                 match own.as_ref().or_else(|| extensions.get(&(self.name.clone(), version.clone())))
                 {

@@ -96,7 +96,8 @@ async fn components(api: &Api, name: Option<&str>, parts: &Parts) -> Result<Resp
         json!({"apiVersion": "v1", "kind": "ComponentStatus", "metadata": {"name": name},
             "conditions": [{"type": "Healthy", "status": status, "message": message, "error": error}]})
     };
-    let names = COMPONENTS.into_iter().filter(|one| name.is_none_or(|name| name == *one));
+    let names =
+        COMPONENTS.into_iter().filter(|component| name.is_none_or(|name| name == *component));
     let answer = match (negotiate::form(&parts.headers, None)?, name) {
         (_, Some(name)) if !COMPONENTS.contains(&name) => return Err(not_found()),
         (Form::Table(version, _), _) => {

@@ -31,7 +31,7 @@ pub(super) fn root(state: &State) -> Response {
     // The sum of a group's CRD revisions goes into the URL, so that a changed CRD invalidates client caches.
     let mut revisions = BTreeMap::<String, u64>::new();
     for of in state.resources() {
-        let revision = of.definition().map_or(0, |one| one.revision().0);
+        let revision = of.definition().map_or(0, |object| object.revision().0);
         *revisions.entry(prefix(&of)).or_default() += revision;
     }
     let paths: BTreeMap<_, _> = revisions
@@ -94,12 +94,12 @@ fn paths(of: &Resource, edition: OpenApiVersion) -> Map<String, Value> {
     let operation = |action| operation(of, action, edition);
     let mut paths = Map::new();
     let collection = collection_path(of);
-    let one = format!("{collection}/{{name}}");
+    let item_path = format!("{collection}/{{name}}");
     paths.insert(collection, json!({"post": operation("post")}));
     // `kubectl explain` 1.27 finds a kind by the path that lists it in all namespaces.
     let all = format!("{}/{}", prefix(of), of.kind().info().plural);
     super::json::set(paths.entry(all).or_insert(json!({})), "get", operation("list"));
-    paths.insert(one, json!({"put": operation("put"), "patch": operation("patch")}));
+    paths.insert(item_path, json!({"put": operation("put"), "patch": operation("patch")}));
     paths
 }
 

@@ -52,7 +52,9 @@ fn named(call: &Call) -> Result<Option<&str>, Refused> {
         let why = format!("Too long: may not be more than {MANAGER_BYTES_MAX} bytes");
         return Err(invalid(call, "fieldManager", &why));
     }
-    if let Some((position, wrong)) = name.char_indices().find(|(_, one)| one.is_control()) {
+    if let Some((position, wrong)) =
+        name.char_indices().find(|(_, character)| character.is_control())
+    {
         let code = u32::from(wrong);
         let why = format!(
             "Invalid value: {name:?}: invalid character U+{code:04X} (at position {position})"

@@ -92,18 +92,18 @@ impl Review<'_> {
     /// # Errors
     /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`, or for a patch that does not apply.
     pub(crate) async fn mutate(&self, old: &Value, new: &mut Value) -> Result<Vec<String>, Denied> {
-        let mutating = self.matches.iter().filter(|one| one.is_mutating);
+        let mutating = self.matches.iter().filter(|found| found.is_mutating);
         let (mut warnings, mut seen) = (Vec::new(), Vec::new());
         self.prepare(old, new);
-        for one in mutating {
-            warnings.extend(self.mutate_by(one, old, new).await?);
-            if one.hook.is_reinvoked {
-                seen.push((one, new.clone()));
+        for found in mutating {
+            warnings.extend(self.mutate_by(found, old, new).await?);
+            if found.hook.is_reinvoked {
+                seen.push((found, new.clone()));
             }
         }
-        for (one, left) in seen {
+        for (found, left) in seen {
             if left != *new {
-                warnings.extend(self.mutate_by(one, old, new).await?);
+                warnings.extend(self.mutate_by(found, old, new).await?);
             }
         }
         Ok(warnings)
@@ -111,22 +111,22 @@ impl Review<'_> {
 
     async fn mutate_by(
         &self,
-        one: &Match<'_>,
+        found: &Match<'_>,
         old: &Value,
         new: &mut Value,
     ) -> Result<Vec<String>, Denied> {
-        let verdict = self.call_webhook(one, old, new).await?;
+        let verdict = self.call_webhook(found, old, new).await?;
         if !verdict.patch.is_empty() {
-            *new = self.patched(one, new, verdict.patch).await?;
+            *new = self.patched(found, new, verdict.patch).await?;
             self.prepare(old, new);
         }
         Ok(verdict.warnings)
     }
 
     /// Whether the CRD's conversion webhook must convert objects for an admission webhook.
-    fn converts_for(&self, one: &Match<'_>) -> bool {
-        one.of.conversion().is_some()
-            && one.of.version() != self.attempt.of.version()
+    fn converts_for(&self, found: &Match<'_>) -> bool {
+        found.of.conversion().is_some()
+            && found.of.version() != self.attempt.of.version()
             && self.attempt.is_of_own_kind()
     }
 
@@ -138,13 +138,13 @@ impl Review<'_> {
     /// An object with the fields of the custom resource version that a webhook expects.
     async fn converted<'v>(
         &self,
-        one: &Match<'_>,
+        found: &Match<'_>,
         object: &'v Value,
     ) -> Result<Cow<'v, Value>, Status> {
-        if object.is_null() || !self.converts_for(one) {
+        if object.is_null() || !self.converts_for(found) {
             return Ok(Cow::Borrowed(object));
         }
-        self.convert(object.clone(), &one.of).await.map(Cow::Owned)
+        self.convert(object.clone(), &found.of).await.map(Cow::Owned)
     }
 
     async fn patched(
@@ -174,8 +174,8 @@ impl Review<'_> {
     /// # Errors
     /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`.
     pub(crate) async fn validate(&self, old: &Value, new: &Value) -> Result<Vec<String>, Denied> {
-        let validating = self.matches.iter().filter(|one| !one.is_mutating);
-        let calls: Vec<_> = validating.map(|one| self.call_webhook(one, old, new)).collect();
+        let validating = self.matches.iter().filter(|found| !found.is_mutating);
+        let calls: Vec<_> = validating.map(|found| self.call_webhook(found, old, new)).collect();
         let mut warnings = Vec::new();
         for verdict in join_all(calls).await {
             warnings.extend(verdict?.warnings);
@@ -196,40 +196,40 @@ impl Review<'_> {
 
     async fn call_webhook(
         &self,
-        one: &Match<'_>,
+        found: &Match<'_>,
         old: &Value,
         new: &Value,
     ) -> Result<Verdict, Denied> {
-        if !self.attempt.is_selected(self.state, one.hook, old, new) {
+        if !self.attempt.is_selected(self.state, found.hook, old, new) {
             return Ok(Verdict::default());
         }
-        let (old, new) = (self.converted(one, old).await?, self.converted(one, new).await?);
+        let (old, new) = (self.converted(found, old).await?, self.converted(found, new).await?);
         let (old, new) = (old.as_ref(), new.as_ref());
         let uid = Stamper::new(Millis(0), rand::random()).uid();
-        let review = self.attempt.review(one, uid.as_str(), old, new);
+        let review = self.attempt.review(found, uid.as_str(), old, new);
         let mut warnings = Vec::new();
-        if !self.attempt.meets_conditions(self.state, one, &review, &mut warnings)? {
+        if !self.attempt.meets_conditions(self.state, found, &review, &mut warnings)? {
             return Ok(Verdict::default());
         }
         let review = review.to_string();
         // Boxed, so that the futures of requests without webhooks do not reserve space for a TLS connection.
         let call = Box::pin(self.webhooks.post(
             self.state,
-            &one.hook.client,
-            one.hook.timeout,
+            &found.hook.client,
+            found.hook.timeout,
             review.into(),
         ));
         let answer = call.await.map_err(|why| format!("failed to call webhook: {why}"));
         let verdict = answer.and_then(|body| {
-            let read = Verdict::read(one, uid.as_str(), &body);
+            let read = Verdict::read(found, uid.as_str(), &body);
             read.map_err(|why| format!("received invalid webhook response: {why}"))
         });
         let mut code = Refusal::Other;
         let mut verdict = verdict.unwrap_or_else(|why| {
-            let webhook = one.hook.name.clone();
+            let webhook = found.hook.name.clone();
             code = Refusal::WebhookUnavailable { webhook };
-            tracing::warn!(webhook = one.hook.name, why, "call to an admission webhook failed");
-            Verdict::failed(one, &why)
+            tracing::warn!(webhook = found.hook.name, why, "call to an admission webhook failed");
+            Verdict::failed(found, &why)
         });
         verdict.warnings.extend(warnings);
         let denial = verdict.denial.take().map(Box::new);

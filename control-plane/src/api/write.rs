@@ -89,7 +89,7 @@ impl Call {
             writer,
             of: &self.target.of,
             part: self.target.subresource,
-            dry_run: dry_run || self.sandbox.as_ref().is_some_and(|one| one.is_forecast),
+            dry_run: dry_run || self.sandbox.as_ref().is_some_and(|sandbox| sandbox.is_forecast),
         };
         let step = write::begin(&request, operation)?;
         let mut admitted = self.api.webhooks.resolve(step).await?;
@@ -141,7 +141,9 @@ impl Api {
 impl Call {
     /// The state that this request's writes apply to.
     pub(super) fn state(&self) -> State {
-        self.sandbox.as_ref().map_or_else(|| self.api.store.state(), |one| one.fork().state.clone())
+        self.sandbox
+            .as_ref()
+            .map_or_else(|| self.api.store.state(), |sandbox| sandbox.fork().state.clone())
     }
 
     /// Proposes writes in the client's name, and waits for their outcomes.

@@ -174,7 +174,7 @@ fn describe(snapshot: Snapshot) -> (Labels, Data) {
 fn shorten(text: &str) -> String {
     const CHARACTERS_MAX: usize = 500;
     let kept = text.trim().chars().take(CHARACTERS_MAX);
-    kept.map(|one| if one.is_control() { ' ' } else { one }).collect()
+    kept.map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
 async fn list(repository: &Repository, progress: &Progress) -> io::Result<Vec<Backup>> {

@@ -86,7 +86,7 @@ async fn cluster_history(
             Ok(Err(_)) | Err(_) => unreachable.push(&other.name),
         }
     }
-    changes.retain(|one| Millis::parse(text(one, "/time")).unwrap_or_default() >= begins);
+    changes.retain(|change| Millis::parse(text(change, "/time")).unwrap_or_default() >= begins);
     changes.sort_by(|a, b| text(a, "/time").cmp(text(b, "/time")));
     Ok(response::ok(&json!({"items": changes, "silentServers": unreachable})))
 }

@@ -153,7 +153,7 @@ impl Cluster {
         let members = self.members();
         let name = name_of(&members, id);
         // A server that joins again may already have replaced an earlier attempt of the same name.
-        let is_reused = members.values().any(|one| one.id != id && one.name == name);
+        let is_reused = members.values().any(|member| member.id != id && member.name == name);
         let tokens = crate::identity::token::revoke_of_server(&self.store().state(), &name);
         if !is_reused && !tokens.is_empty() {
             self.propose(tokens).await?;
@@ -191,7 +191,7 @@ fn find(members: &Members, status: &RaftStatus, text: &str) -> Result<u64, Statu
     let known = |id: &u64| members.contains_key(id) || role(status, *id).is_some();
     let by_id = text.parse().ok().filter(known);
     by_id.ok_or_else(|| {
-        let names: Vec<&str> = members.values().map(|one| one.name.as_str()).collect();
+        let names: Vec<&str> = members.values().map(|member| member.name.as_str()).collect();
         let why = format!("server {text:?} not found; the servers are {}", names.join(", "));
         Status::failure(Reason::NotFound, why)
     })
@@ -212,8 +212,8 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
         }
         Some(Role::Learner) => {}
     }
-    let follower = status.followers.iter().find(|one| one.member == server.id);
-    let ready = follower.is_some_and(|one| agreement::is_caught_up(status, one));
+    let follower = status.followers.iter().find(|follower| follower.member == server.id);
+    let ready = follower.is_some_and(|follower| agreement::is_caught_up(status, follower));
     if ready || force {
         return Ok(());
     }

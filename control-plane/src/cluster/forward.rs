@@ -278,7 +278,9 @@ fn lost() -> Refused {
 /// has its own connection to each agent.
 pub(crate) fn is_pod_connection(path: &str) -> bool {
     let part = path.strip_prefix("/api/v1/namespaces/").and_then(|rest| rest.split('/').nth(3));
-    part.is_some_and(|part| Subresource::CONNECTING.iter().any(|one| one.path() == part))
+    part.is_some_and(|part| {
+        Subresource::CONNECTING.iter().any(|subresource| subresource.path() == part)
+    })
 }
 
 #[cfg(test)]

@@ -225,9 +225,9 @@ impl Cluster {
                 return Err(Status::failure(Reason::Forbidden, why));
             }
             crate::cluster::members::format::check(&members, *formats).map_err(refuse)?;
-            let taken = members.values().find(|one| one.name == member.name);
+            let taken = members.values().find(|other| other.name == member.name);
             // A name is taken only if the server that has it is still in the Raft group.
-            if let Some(other) = taken.filter(|one| role(status, one.id).is_some()) {
+            if let Some(other) = taken.filter(|member| role(status, member.id).is_some()) {
                 return Err(refuse(format!(
                     "the name {:?} is used by the server at {}; start this server with a different --name",
                     other.name, other.address

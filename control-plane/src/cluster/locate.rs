@@ -168,11 +168,11 @@ impl Locator {
 
     fn own_location(&self) -> Location {
         let members = self.roster.members();
-        let others = members.values().filter(|one| one.id != self.me.id);
+        let others = members.values().filter(|member| member.id != self.me.id);
         Location {
             member: self.me.clone(),
             founders: self.cluster.founders().to_vec(),
-            others: others.map(|one| one.address.clone()).collect(),
+            others: others.map(|member| member.address.clone()).collect(),
         }
     }
 

@@ -47,7 +47,7 @@ pub fn role(status: &RaftStatus, id: u64) -> Option<Role> {
 #[must_use]
 pub fn is_active(status: &RaftStatus, id: u64) -> bool {
     let mut followers = status.followers.iter();
-    id == status.member || followers.any(|one| one.member == id && one.active)
+    id == status.member || followers.any(|follower| follower.member == id && follower.active)
 }
 
 #[cfg(test)]

@@ -121,7 +121,7 @@ pub(super) async fn status(
             ..view(&members, &cluster.store().status())
         };
         let id = view.answered_by;
-        if let Some(itself) = view.members.iter_mut().find(|one| one.id == id) {
+        if let Some(itself) = view.members.iter_mut().find(|member| member.id == id) {
             itself.version = Some(build::VERSION.to_owned());
             itself.long_leases = Some(true);
             itself.build = build.map(str::to_owned);
@@ -146,9 +146,11 @@ pub(super) async fn status(
         }
     }
     let mut view = own();
-    let asked =
-        view.members.iter_mut().filter(|one| one.active == Some(true) && one.disk_full.is_none());
-    join_all(asked.map(|one| fetch_own_state(&cluster, one))).await;
+    let asked = view
+        .members
+        .iter_mut()
+        .filter(|member| member.active == Some(true) && member.disk_full.is_none());
+    join_all(asked.map(|member| fetch_own_state(&cluster, member))).await;
     Ok(ok(&view))
 }
 
@@ -159,7 +161,8 @@ async fn fetch_own_state(cluster: &Cluster, member: &mut MemberView) {
     let Ok(Ok(theirs)) = timeout(PEER_TIMEOUT, ask.get::<ClusterView>()).await else {
         return;
     };
-    if let Some(itself) = theirs.members.into_iter().find(|one| one.id == member.id) {
+    if let Some(itself) = theirs.members.into_iter().find(|member_view| member_view.id == member.id)
+    {
         member.disk_full = itself.disk_full;
         member.long_leases = itself.long_leases;
         (member.version, member.build) = (itself.version, itself.build);
@@ -193,7 +196,8 @@ fn view(members: &Members, status: &RaftStatus) -> ClusterView {
 }
 
 fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
-    let follower = if leads { status.followers.iter().find(|one| one.member == id) } else { None };
+    let follower =
+        if leads { status.followers.iter().find(|follower| follower.member == id) } else { None };
     let own = leads && id == status.member;
     MemberView {
         id,
@@ -202,9 +206,9 @@ fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
         format: 0,
         role: role(status, id),
         active: leads.then(|| is_active(status, id)),
-        matched: follower.map(|one| one.matched).or(own.then_some(status.last_index)),
-        lag: follower.map(|one| agreement::lag(status, one)).or(own.then_some(0)),
-        in_snapshot: follower.map(|one| one.in_snapshot).or(own.then_some(false)),
+        matched: follower.map(|follower| follower.matched).or(own.then_some(status.last_index)),
+        lag: follower.map(|follower| agreement::lag(status, follower)).or(own.then_some(0)),
+        in_snapshot: follower.map(|follower| follower.in_snapshot).or(own.then_some(false)),
         disk_full: (id == status.member).then_some(status.disk_full),
         version: None,
         build: None,
@@ -222,9 +226,9 @@ mod tests {
         let mut status = group(&[1, 2], &[3], &[2]);
         status.last_index = 105;
         let seen = view(&members([1, 2, 3, 4]), &status);
-        let rows = seen.members.iter().map(|one| {
-            let MemberView { role, active, lag, .. } = one;
-            (one.name.as_str(), *role, *active, *lag)
+        let rows = seen.members.iter().map(|member| {
+            let MemberView { role, active, lag, .. } = member;
+            (member.name.as_str(), *role, *active, *lag)
         });
         let expected = [
             ("a", Some(Role::Leader), Some(true), Some(0)),
@@ -237,8 +241,8 @@ mod tests {
         status.leader = Some(2);
         let seen = view(&members([1, 2]), &status);
         assert_eq!(seen.members[1].role, Some(Role::Leader));
-        assert!(seen.members.iter().all(|one| one.active.is_none()));
-        let disks = seen.members.iter().map(|one| one.disk_full);
+        assert!(seen.members.iter().all(|member| member.active.is_none()));
+        let disks = seen.members.iter().map(|member| member.disk_full);
         assert_eq!(disks.collect::<Vec<_>>(), [Some(true), None, None]);
         let unlisted = &seen.members[2];
         assert_eq!((unlisted.id, unlisted.role), (3, Some(Role::Learner)));

@@ -384,11 +384,14 @@ async fn a_server_that_cannot_join_says_what_to_do() {
     let foreign = other.token(Usage::Server);
     let agents = a.token(Usage::Agent);
     let cases = [
-        (with(&|one| one.token = None), "--for-server"),
-        (with(&|one| one.token = Some("x".into())), "ID.SECRET.CA-HASH"),
-        (with(&|one| one.servers = vec!["http://first".into()]), "https://HOST:PORT"),
-        (with(&|one| one.token = Some(foreign.clone())), "has a different CA than the join token"),
-        (with(&|one| one.token = Some(agents.clone())), "not valid for a server"),
+        (with(&|options| options.token = None), "--for-server"),
+        (with(&|options| options.token = Some("x".into())), "ID.SECRET.CA-HASH"),
+        (with(&|options| options.servers = vec!["http://first".into()]), "https://HOST:PORT"),
+        (
+            with(&|options| options.token = Some(foreign.clone())),
+            "has a different CA than the join token",
+        ),
+        (with(&|options| options.token = Some(agents.clone())), "not valid for a server"),
     ];
     for (invitation, words) in cases {
         let dir = tempfile::tempdir().unwrap();
@@ -423,8 +426,8 @@ async fn three() -> [Running; 3] {
     until(|| b.store().status().leader.is_some()).await;
     let c = joined("c", &b).await;
     let all = [a, b, c];
-    for one in &all {
-        until(|| one.store().status().voters.len() == 3).await;
+    for running in &all {
+        until(|| running.store().status().voters.len() == 3).await;
     }
     all
 }
@@ -432,26 +435,26 @@ async fn three() -> [Running; 3] {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_servers_form_a_cluster_and_know_each_other() {
     let all = three().await;
-    for one in &all {
-        until(|| of(&one.store().state()).len() == 3).await;
-        let kubeconfig = || std::fs::read_to_string(&one.server.kubeconfig).unwrap();
+    for running in &all {
+        until(|| of(&running.store().state()).len() == 3).await;
+        let kubeconfig = || std::fs::read_to_string(&running.server.kubeconfig).unwrap();
         for other in &all {
             let url = format!("- \"{}\"", other.server.url);
             until(|| kubeconfig().contains(&url)).await;
         }
-        let recorded = || Record::load(one.dir.path()).unwrap().unwrap().members.len();
+        let recorded = || Record::load(running.dir.path()).unwrap().unwrap().members.len();
         until(|| recorded() == 3).await;
     }
     // Every server returns the cluster status, although only the leader has that information.
-    for one in &all {
-        let status = one.ask("admin", "/skiff/v1/cluster/status", None).await.unwrap();
+    for running in &all {
+        let status = running.ask("admin", "/skiff/v1/cluster/status", None).await.unwrap();
         let members = status["members"].as_array().unwrap();
         let roles: Vec<_> = members.iter().map(|member| &member["role"]).collect();
         assert_eq!(roles, ["leader", "voter", "voter"]);
         assert!(members.iter().all(|member| member["lag"].is_u64()), "{status}");
     }
-    for one in all {
-        one.server.stop().await;
+    for running in all {
+        running.server.stop().await;
     }
 }
 
@@ -466,12 +469,12 @@ async fn the_leadership_moves_and_the_leader_can_be_removed() {
     let gone = a.ask("admin", "/skiff/v1/cluster/remove", Some(gone)).await;
     assert_eq!(gone.unwrap(), json!({"id": 2, "name": "b"}));
     until(|| a.store().is_leader() || c.store().is_leader()).await;
-    for one in [&a, &c] {
-        until(|| one.store().status().voters.len() == 2).await;
-        until(|| of(&one.store().state()).keys().copied().collect::<Vec<_>>() == [1, 3]).await;
+    for running in [&a, &c] {
+        until(|| running.store().status().voters.len() == 2).await;
+        until(|| of(&running.store().state()).keys().copied().collect::<Vec<_>>() == [1, 3]).await;
     }
-    for one in [a, b, c] {
-        one.server.stop().await;
+    for running in [a, b, c] {
+        running.server.stop().await;
     }
 }
 
@@ -488,11 +491,11 @@ async fn a_leader_hands_over_when_it_stops_and_comes_back_at_another_address() {
     let server = Server::start(config(dir.path(), "a")).await.unwrap();
     assert_ne!(server.address.to_string(), before);
     let address = server.address.to_string();
-    for one in [&b, &c] {
-        until(|| of(&one.store().state())[&1].address == address).await;
+    for running in [&b, &c] {
+        until(|| of(&running.store().state())[&1].address == address).await;
     }
     until(|| of(&server.store().state())[&1].address == address).await;
-    for one in [server, b.server, c.server] {
-        one.stop().await;
+    for server in [server, b.server, c.server] {
+        server.stop().await;
     }
 }

@@ -79,7 +79,7 @@ async fn serve_targets(scanner: &Scanner) {
         if targets.is_empty() {
             return;
         }
-        let needs_findings = targets.iter().any(|one| one.target.format != Format::Heartbeat);
+        let needs_findings = targets.iter().any(|stored| stored.target.format != Format::Heartbeat);
         let mut old = std::mem::take(&mut tasks);
         for stored in targets {
             let uid = stored.secret.meta().uid.clone();
@@ -99,8 +99,9 @@ async fn serve_targets(scanner: &Scanner) {
             let scan = move || (status::survey(inquirer.context(), None), inquirer.waited());
             match tokio::task::spawn_blocking(scan).await {
                 Ok((status, waited)) => {
-                    scans
-                        .send_replace(status.findings.into_iter().map(|one| one.finding).collect());
+                    scans.send_replace(
+                        status.findings.into_iter().map(|entry| entry.finding).collect(),
+                    );
                     took = begun.elapsed().saturating_sub(waited);
                 }
                 Err(error) => tracing::error!(%error, "cannot scan for findings"),

@@ -15,9 +15,16 @@ pub(super) fn read(secret: &Object) -> Option<Certificate> {
     let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
     // Clients ignore the common name.
     let alternatives = parsed.subject_alternative_name().ok().flatten();
-    let names = alternatives.iter().flat_map(|one| &one.value.general_names).filter_map(|one| {
-        if let GeneralName::DNSName(name) = one { Some((*name).to_owned()) } else { None }
-    });
+    let names = alternatives
+        .iter()
+        .flat_map(|extension| &extension.value.general_names)
+        .filter_map(|general_name| {
+            if let GeneralName::DNSName(name) = general_name {
+                Some((*name).to_owned())
+            } else {
+                None
+            }
+        });
     let key =
         secret_bytes(&value, "tls.key").and_then(|pem| PrivateKeyDer::from_pem_slice(&pem).ok());
     let provider = rustls::crypto::ring::default_provider();

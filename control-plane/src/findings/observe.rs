@@ -65,16 +65,17 @@ struct Spent {
 impl Scanner {
     pub(super) fn inquirer(&self, viewer: Viewer, cache: Cache) -> Inquirer {
         let began = Instant::now();
-        lock(&cache.0).retain(|_, one| began < one.expires + FRESH_FOR.1);
+        lock(&cache.0).retain(|_, cached| began < cached.expires + FRESH_FOR.1);
         let state = &viewer.state;
         let members = members::of(state);
         let raft = self.cluster.store().status();
-        let name_of = |id| members.get(id).map_or_else(|| id.to_string(), |one| one.name.clone());
+        let name_of =
+            |id| members.get(id).map_or_else(|| id.to_string(), |member| member.name.clone());
         let observed = Observations {
             voters: raft.voters.iter().map(|id| (name_of(id), is_active(&raft, *id))).collect(),
             server_addresses: members
                 .values()
-                .map(|one| (one.name.clone(), one.address.clone()))
+                .map(|member| (member.name.clone(), member.address.clone()))
                 .collect(),
             gateways: self.reports.gateways.known(state, began.into_std()),
             route_failures: self.reports.gateways.failures(state, began.into_std()),
@@ -108,7 +109,7 @@ impl Observer for Inquirer {
         let ids: Vec<_> = inquiries.iter().map(Inquiry::id).collect();
         let mut by_node: BTreeMap<Option<&Arc<str>>, Vec<&Inquiry>> = BTreeMap::new();
         for (inquiry, id) in inquiries.iter().zip(&ids) {
-            if lock(&self.cache.0).get(id).is_some_and(|one| self.began < one.expires) {
+            if lock(&self.cache.0).get(id).is_some_and(|cached| self.began < cached.expires) {
                 continue;
             }
             match inquiry {
@@ -133,9 +134,10 @@ impl Observer for Inquirer {
         let deadline = began + REQUESTS_TIMEOUT.saturating_sub(lock(&self.spent).on_requests);
         let queues = by_node.into_values().map(|mut queue| {
             // Ports and disks matter most, and need the least of Docker.
-            queue.sort_by_key(|one| is_costly(one));
-            stream::iter(queue)
-                .for_each_concurrent(REQUESTS_PER_NODE, |one| Box::pin(self.request(one, deadline)))
+            queue.sort_by_key(|inquiry| is_costly(inquiry));
+            stream::iter(queue).for_each_concurrent(REQUESTS_PER_NODE, |inquiry| {
+                Box::pin(self.request(inquiry, deadline))
+            })
         });
         self.runtime.block_on(join_all(queues));
         lock(&self.spent).on_requests += began.elapsed();
@@ -167,7 +169,7 @@ impl Inquirer {
 
     pub(super) fn answers(&self) -> Answers {
         let cache = lock(&self.cache.0);
-        cache.iter().filter_map(|(id, one)| Some((id.clone(), one.answer.clone()?))).collect()
+        cache.iter().filter_map(|(id, cached)| Some((id.clone(), cached.answer.clone()?))).collect()
     }
 
     /// Without a new answer the last one stands, so that a slow machine does not end an alert.

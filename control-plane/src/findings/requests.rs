@@ -102,8 +102,10 @@ impl Scanner {
 
     async fn bytes(&self, node: &str, path: &str) -> Option<Vec<u8>> {
         let response = self.reports.nodes.get(node, Caller::Server, path).await.ok();
-        let mut body =
-            response.filter(|one| one.status().is_success())?.into_body().into_data_stream();
+        let mut body = response
+            .filter(|response| response.status().is_success())?
+            .into_body()
+            .into_data_stream();
         let mut bytes = Vec::new();
         while bytes.len() < BYTES_MAX
             && let Some(Ok(piece)) = body.next().await
@@ -142,7 +144,7 @@ impl Scanner {
     }
 
     async fn server_disks(&self, state: &State, name: &str) -> Option<NodeHealth> {
-        let member = members::of(state).into_values().find(|one| one.name == name)?;
+        let member = members::of(state).into_values().find(|member| member.name == name)?;
         let raft = self.cluster.store().status();
         if member.id == raft.member {
             return Some(self.own_disks());

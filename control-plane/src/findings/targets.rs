@@ -30,12 +30,12 @@ const DELAY_SECONDS_MAX: u32 = 24 * 3600;
 fn check(target: &Target) -> Result<(), Status> {
     let name = &target.name;
     let is_label = (1..=63).contains(&name.len())
-        && name.bytes().all(|one| matches!(one, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         && name.trim_matches('-') == name;
     let is_usable =
         |ca: &str| ca.len() <= CA_BYTES_MAX && roots(Some(ca)).is_some_and(|all| !all.is_empty());
     let address = Address::parse(&target.url);
-    let is_plain = address.as_ref().is_ok_and(|one| one.origin.starts_with("http:"));
+    let is_plain = address.as_ref().is_ok_and(|address| address.origin.starts_with("http:"));
     let url_error = address.err().map(|error| error.to_string());
     let rules = [
         (!is_label, "the name must have 1 to 63 lower-case letters, digits and inner hyphens"),
@@ -96,7 +96,7 @@ pub(super) async fn add(
 pub(super) async fn list(Shared(scanner): Shared<Scanner>) -> Result<Response, ErrorResponse> {
     let listed = alerts::targets(&latest(&scanner).await?).into_iter().map(
         |Stored { target, ledger, .. }| TargetStatus {
-            origin: Address::parse(&target.url).map(|one| one.origin).unwrap_or_default(),
+            origin: Address::parse(&target.url).map(|address| address.origin).unwrap_or_default(),
             name: target.name,
             format: target.format,
             delay_seconds: target.delay_seconds,

@@ -139,7 +139,7 @@ async fn read_start(mut body: Incoming, deadline: Instant) -> String {
 
 /// Makes one short, printable line of a body. Error pages often repeat the URL, so the words of `secrets` are hidden.
 fn excerpt(body: &str, secrets: &str) -> String {
-    let is_separator = |one: char| !one.is_alphanumeric();
+    let is_separator = |character: char| !character.is_alphanumeric();
     let has = |whole: &str, part: &str| part.len() >= FRAGMENT_BYTES_MIN && whole.contains(part);
     let mut shown = String::new();
     for piece in body.split_inclusive(is_separator) {
@@ -149,7 +149,8 @@ fn excerpt(body: &str, secrets: &str) -> String {
         };
         let is_secret = !word.is_empty() && secrets.split(is_separator).any(reveals);
         shown.push_str(if is_secret { "*" } else { word });
-        shown.push_str(&separator.replace(|one: char| !one.is_ascii_punctuation(), " "));
+        shown
+            .push_str(&separator.replace(|character: char| !character.is_ascii_punctuation(), " "));
     }
     let line = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     if line.is_empty() { line } else { format!(": {line:.EXCERPT_MAX$}") }
@@ -207,8 +208,9 @@ mod tests {
         ];
         for (url, expected) in cases {
             let found = Address::parse(url).ok();
-            let found =
-                found.as_ref().map(|one| (&*one.origin, &*one.path, one.authorization.as_deref()));
+            let found = found.as_ref().map(|address| {
+                (&*address.origin, &*address.path, address.authorization.as_deref())
+            });
             assert_eq!(found, expected, "{url}");
         }
     }

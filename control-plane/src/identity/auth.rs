@@ -199,7 +199,7 @@ impl Identity {
     }
 
     fn is_in(&self, group: &str) -> bool {
-        self.groups.iter().any(|one| one == group)
+        self.groups.iter().any(|other| other == group)
     }
 }
 

@@ -155,25 +155,31 @@ mod tests {
     fn a_name_is_bound_to_its_key_until_the_node_is_deleted() {
         use NodeKeyStatus::{Refused, Unclaimed, Valid};
         use Refusal::{OtherKey, Removed};
-        let [one, two, three] = [b"1", b"2", b"3"].map(|key| KeyHash::of(key));
-        let both = renewed(&one, &two);
+        let [first, two, three] = [b"1", b"2", b"3"].map(|key| KeyHash::of(key));
+        let both = renewed(&first, &two);
         let cases = [
-            ("its key", "n1", one.to_string(), Some(&one), Valid),
-            ("another", "n1", one.to_string(), Some(&two), Refused(OtherKey)),
+            ("its key", "n1", first.to_string(), Some(&first), Valid),
+            ("another", "n1", first.to_string(), Some(&two), Refused(OtherKey)),
             ("renewed, the new one", "n1", both.clone(), Some(&two), Valid),
-            ("renewed, the old one", "n1", both.clone(), Some(&one), Valid),
+            ("renewed, the old one", "n1", both.clone(), Some(&first), Valid),
             ("renewed, a third", "n1", both.clone(), Some(&three), Refused(OtherKey)),
             ("vouched for", "n1", both, None, Valid),
-            ("of nobody yet", "n1", String::new(), Some(&one), Unclaimed),
-            ("made for somebody else", "by-hand", one.to_string(), Some(&one), Refused(Removed)),
-            ("no such node", "n2", one.to_string(), Some(&one), Refused(Removed)),
-            ("no such node, vouched for", "n2", one.to_string(), None, Refused(Removed)),
+            ("of nobody yet", "n1", String::new(), Some(&first), Unclaimed),
+            (
+                "made for somebody else",
+                "by-hand",
+                first.to_string(),
+                Some(&first),
+                Refused(Removed),
+            ),
+            ("no such node", "n2", first.to_string(), Some(&first), Refused(Removed)),
+            ("no such node, vouched for", "n2", first.to_string(), None, Refused(Removed)),
         ];
         for (name, node, keys, key, expected) in cases {
             assert_eq!(node_key_status(node, key, &state(&keys, false)), expected, "{name}");
         }
-        let leaving = state(&one.to_string(), true);
-        assert_eq!(node_key_status("n1", Some(&one), &leaving), Refused(Removed));
-        assert_eq!(renewed(&one, &one), one.to_string());
+        let leaving = state(&first.to_string(), true);
+        assert_eq!(node_key_status("n1", Some(&first), &leaving), Refused(Removed));
+        assert_eq!(renewed(&first, &first), first.to_string());
     }
 }

@@ -156,7 +156,8 @@ impl Controller {
             return;
         };
         let in_use = lacking.stored.as_ref().and_then(Certificate::of);
-        let remaining = in_use.map_or(Duration::ZERO, |one| one.not_after.since(now()));
+        let remaining =
+            in_use.map_or(Duration::ZERO, |certificate| certificate.not_after.since(now()));
         let pause = schedule::pause(earlier, &why, remaining);
         let message = failure_message(lacking, &why, pause);
         record_event(&self.store, lacking, &message, Severity::Warning).await;
@@ -200,7 +201,7 @@ impl Controller {
             gateways: &self.gateways,
             settings: &settings,
             hosts: &lacking.hosts,
-            replaces: replaced.and_then(Certificate::of).and_then(|one| one.id),
+            replaces: replaced.and_then(Certificate::of).and_then(|certificate| certificate.id),
         };
         let chain = order::order(request, finalized).await?;
         let key = finalized.as_ref().map(|finalized| &finalized.key);

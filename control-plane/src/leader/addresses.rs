@@ -114,7 +114,8 @@ impl Session {
         let (followers, now) = (store.status().followers, Instant::now());
         self.seen.servers.clear();
         for member in members::of(state).into_values() {
-            let is_silent = followers.iter().any(|one| one.member == member.id && !one.active);
+            let is_silent =
+                followers.iter().any(|follower| follower.member == member.id && !follower.active);
             let responded = self.responded.entry(member.id).or_insert(now);
             if !is_silent {
                 *responded = now;

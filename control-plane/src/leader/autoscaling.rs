@@ -67,7 +67,8 @@ async fn write(store: &Store, writes: &[Write]) -> bool {
     let mut is_done = true;
     for batch in writes.chunks(BATCH) {
         let outcomes = propose(store, batch.to_vec()).await;
-        is_done &= outcomes.is_ok_and(|all| all.iter().all(|one| matches!(one, Outcome::Done(_))));
+        is_done &=
+            outcomes.is_ok_and(|all| all.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
     }
     is_done
 }

@@ -161,7 +161,7 @@ async fn delete_all(
     let list =
         client.json(api, &user, Method::GET, &format!("{path}?limit={DELETIONS_MAX}")).await?;
     let objects: Vec<_> =
-        items(&list, "/items").iter().filter(|one| namespace(one) == inside).collect();
+        items(&list, "/items").iter().filter(|object| namespace(object) == inside).collect();
     for object in objects.iter().take(DELETIONS_MAX) {
         if object.pointer("/metadata/deletionTimestamp").is_none_or(|at| at.is_null()) {
             let path = format!("{path}/{}?propagationPolicy=Background", escape(name(object)));

@@ -69,8 +69,8 @@ impl Panics {
     pub fn list(&self) -> Vec<Panicked> {
         let mut all = BTreeMap::new();
         for entries in lock(&self.0).iter().filter_map(Weak::upgrade) {
-            for (one, _) in lock(&entries).values().take(LISTED_MAX) {
-                all.insert((one.controller, one.key.clone()), one.clone());
+            for (panicked, _) in lock(&entries).values().take(LISTED_MAX) {
+                all.insert((panicked.controller, panicked.key.clone()), panicked.clone());
             }
         }
         all.into_values().collect()

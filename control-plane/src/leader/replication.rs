@@ -133,7 +133,7 @@ impl Session {
         self.deliver(plan.assignments);
         self.removals.retain(|_, task| !task.is_finished());
         // A deletion is not guarded like a write, so it is decided again on a state that is known to be current.
-        if plan.removals.iter().any(|one| !self.removals.contains_key(one))
+        if plan.removals.iter().any(|removal| !self.removals.contains_key(removal))
             && let Ok(state) = store.read().await
         {
             for removal in self.plan(&state).removals {
@@ -152,7 +152,7 @@ impl Session {
             return false;
         }
         let outcomes = log_failure(store.propose_in(term, plan.writes).await).unwrap_or_default();
-        outcomes.iter().any(|one| matches!(one, Outcome::Done(_)))
+        outcomes.iter().any(|outcome| matches!(outcome, Outcome::Done(_)))
     }
 
     fn plan(&mut self, state: &State) -> Plan {

@@ -26,7 +26,7 @@ const USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment
 pub(crate) fn reconcile(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
     let draft = Draft::of(request);
     let mut conditions = CertificateSigningRequest::of(&draft.value).status().conditions().to_vec();
-    let decided = conditions.iter().filter_map(|one| one.last_update_time());
+    let decided = conditions.iter().filter_map(|condition| condition.last_update_time());
     let last_change = decided.fold(request.meta().created, Millis::max);
     if stamper.at().since(last_change) > RETENTION {
         return Some(Write::remove(request));

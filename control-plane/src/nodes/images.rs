@@ -58,7 +58,7 @@ pub(crate) fn named<'a>(
     name: &str,
 ) -> impl Iterator<Item = &'a Object> + use<'a> {
     let prefix = name_prefix(name);
-    images::objects(state).filter(move |one| one.key().name.starts_with(&prefix))
+    images::objects(state).filter(move |object| object.key().name.starts_with(&prefix))
 }
 
 /// Responds with those of the given names that workloads need. It never reveals other names.

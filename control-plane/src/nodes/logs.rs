@@ -142,8 +142,8 @@ async fn list_deleted(
             Err(_) => found.unreachable_nodes.push(node),
         }
     }
-    found.items.retain(|one| !one.runs.is_empty());
-    found.items.sort_by_key(|one| one.pod.created_millis);
+    found.items.retain(|pod| !pod.runs.is_empty());
+    found.items.sort_by_key(|pod| pod.pod.created_millis);
     Ok(response::ok(&found))
 }
 
@@ -163,7 +163,7 @@ impl Search<'_> {
     fn matches(&self, pod: &LoggedPod) -> bool {
         let current = self.state.get(&Key::new(Kind::Pod, &pod.namespace, &pod.name));
         let has_labels = |selector: &LabelSelector| selector.matches(&pod.labels.iter().collect());
-        let has_owner = |owner: &str| pod.owners.iter().any(|one| one == owner);
+        let has_owner = |owner: &str| pod.owners.iter().any(|other| other == owner);
         namespace_uid(self.state, self.namespace) == Some(pod.namespace_uid.as_str())
             && current.is_none_or(|current| current.meta().uid.as_str() != pod.uid)
             && self.name.is_none_or(|name| name == pod.name)

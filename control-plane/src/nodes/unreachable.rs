@@ -40,7 +40,7 @@ impl Nodes {
 
     fn is_stalled(&self, node: &str) -> bool {
         let agents = self.lock();
-        agents.get(node).is_some_and(|one| one.progress.is_stalled())
+        agents.get(node).is_some_and(|agent| agent.progress.is_stalled())
     }
 
     fn has_recent_heartbeat(&self, node: &str) -> bool {

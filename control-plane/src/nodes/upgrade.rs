@@ -258,7 +258,7 @@ impl Relay {
     ) -> (String, Result<Option<String>, Status>) {
         let id = build::id_of(source.sha256).unwrap_or_default();
         let report = self.process(target.clone()).await.report;
-        let has_it = report.is_some_and(|report| report.builds.iter().any(|one| one == id));
+        let has_it = report.is_some_and(|report| report.builds.iter().any(|build| build == id));
         if has_it && source.is_described {
             return (target.id(), Ok(None));
         }

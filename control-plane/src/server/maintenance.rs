@@ -243,8 +243,8 @@ impl Maintenance {
         let members = self.roster.members();
         let leader = self.cluster.store().status().leader;
         let mut others: Vec<&Member> =
-            members.values().filter(|one| one.id != self.me.id).collect();
-        others.sort_by_key(|one| Some(one.id) != leader);
+            members.values().filter(|member| member.id != self.me.id).collect();
+        others.sort_by_key(|member| Some(member.id) != leader);
         let mut error = Ok(());
         for other in others {
             let ask = self.cluster.server_request(&other.address, protocol::SERVER_ANNOUNCE);

@@ -43,7 +43,7 @@ pub(super) async fn resolve_identity(
     };
     // Refresh this server's own entry in the record's member list. The entry is missing if this server creates the
     // cluster, and outdated if its address has changed.
-    let former = record.members.iter().find(|one| one.id == me.id).cloned();
+    let former = record.members.iter().find(|member| member.id == me.id).cloned();
     record.members.retain(|member| member.id != me.id);
     record.members.push(me.clone());
     Ok((record, me, former))

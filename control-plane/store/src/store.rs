@@ -410,7 +410,7 @@ pub(crate) fn propose(
     let mut proposals = Vec::with_capacity(1);
     for writes in in_parts(writes, COMMAND_BYTES) {
         let command = Command { term, at, writes };
-        let size = command.size() + author.map_or(0, |one| one.size()) + PACK_OVERHEAD;
+        let size = command.size() + author.map_or(0, |author| author.size()) + PACK_OVERHEAD;
         let permit = shared.admission.admit(size);
         let permit = permit.ok_or(ProposeError::Overloaded)?;
         // Encode on the caller's thread, to keep this work off the shared Raft thread.

@@ -136,7 +136,7 @@ impl Resource {
     /// The warning for clients of a deprecated version.
     #[must_use]
     pub fn deprecation(&self) -> Option<String> {
-        let version = self.defined_version().filter(|one| one.deprecated)?;
+        let version = self.defined_version().filter(|version| version.deprecated)?;
         let usual = || format!("{} {} is deprecated", self.api_version(), self.kind);
         Some(version.deprecation_warning.clone().unwrap_or_else(usual))
     }
@@ -174,7 +174,7 @@ impl Resource {
     /// The `apiVersion` in which the resource's objects are stored.
     #[must_use]
     pub fn stored_api_version(&self) -> String {
-        let mut versions = self.defined().into_iter().flat_map(|one| &one.versions);
+        let mut versions = self.defined().into_iter().flat_map(|definition| &definition.versions);
         match versions.find(|version| version.storage) {
             Some(version) => [self.group(), &version.name].join("/"),
             None => self.kind.info().api_version(),
@@ -234,7 +234,7 @@ impl Resource {
     /// The singular name.
     #[must_use]
     pub fn singular(&self) -> &str {
-        self.defined().map_or(self.kind.info().singular, |one| &one.names.singular)
+        self.defined().map_or(self.kind.info().singular, |definition| &definition.names.singular)
     }
 
     /// The `kind` of a list of this resource.
@@ -250,7 +250,7 @@ impl Resource {
     #[must_use]
     pub fn short_names(&self) -> Vec<&str> {
         match self.defined() {
-            Some(one) => one.names.short_names.iter().map(String::as_str).collect(),
+            Some(definition) => definition.names.short_names.iter().map(String::as_str).collect(),
             None => self.kind.info().short_names.to_vec(),
         }
     }
@@ -259,7 +259,7 @@ impl Resource {
     #[must_use]
     pub fn categories(&self) -> Vec<&str> {
         match self.defined() {
-            Some(one) => one.names.categories.iter().map(String::as_str).collect(),
+            Some(definition) => definition.names.categories.iter().map(String::as_str).collect(),
             None => self.kind.info().categories.to_vec(),
         }
     }
@@ -282,7 +282,7 @@ impl Resource {
     /// Every version in which the kind is served.
     pub fn versions(&self) -> impl Iterator<Item = Self> {
         let defined = self.definition().into_iter().flat_map(Self::defined_by);
-        Self::built_in().filter(|one| one.kind == self.kind).chain(defined)
+        Self::built_in().filter(|resource| resource.kind == self.kind).chain(defined)
     }
 
     /// The conversion webhook of a custom kind. If there is one, it must convert an object to this version before
@@ -296,7 +296,7 @@ impl Resource {
     #[must_use]
     pub fn in_version(&self, api_version: &str) -> Option<Self> {
         let (_, name) = api_version.split_once('/')?;
-        let place = self.defined()?.versions.iter().position(|one| one.name == name)?;
+        let place = self.defined()?.versions.iter().position(|version| version.name == name)?;
         Some(Self {
             kind: self.kind,
             source: DefinedIn::Definition(self.definition()?.clone(), place),
@@ -369,7 +369,7 @@ impl Resource {
             DefinedIn::Table => true,
             DefinedIn::Events | DefinedIn::Autoscalers => false,
             DefinedIn::Definition(definition, _) => {
-                let is_stored = self.defined_version().is_some_and(|one| one.storage);
+                let is_stored = self.defined_version().is_some_and(|version| version.storage);
                 is_stored
                     && object.revision() > definition.revision()
                     && object.api_version() == self.api_version()

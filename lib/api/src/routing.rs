@@ -24,7 +24,7 @@ pub fn view(node: &Value) -> Value {
         .collect();
     let addresses: Vec<_> = items(node, "/status/addresses")
         .iter()
-        .filter(|one| text(one, "/type") != "Hostname")
+        .filter(|address| text(address, "/type") != "Hostname")
         .collect();
     let ready = condition(node, "Ready")
         .map(|ready| json!({"type": "Ready", "status": text(ready, "/status")}));
@@ -41,8 +41,9 @@ pub const OBJECTS_SKIPPED: &str = "ObjectsSkipped";
 /// A Node's `ExternalIP`: the address at which clients reach it.
 #[must_use]
 pub fn external_address(node: &Value) -> Option<IpAddr> {
-    let found =
-        items(node, "/status/addresses").iter().find(|one| text(one, "/type") == "ExternalIP");
+    let found = items(node, "/status/addresses")
+        .iter()
+        .find(|address| text(address, "/type") == "ExternalIP");
     text(found?, "/address").parse().ok()
 }
 

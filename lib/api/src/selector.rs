@@ -80,7 +80,7 @@ impl LabelSelector {
 
 impl Requirement {
     fn parse(part: &str) -> Result<Self, SelectorError> {
-        let one = |value: &str| vec![value.trim().to_owned()];
+        let single = |value: &str| vec![value.trim().to_owned()];
         let (key, operator) = if let Some((key, values)) = set_form(part, "notin") {
             (key, Operator::NotIn(values))
         } else if let Some((key, values)) = set_form(part, "in") {
@@ -90,9 +90,9 @@ impl Requirement {
         } else if let Some((key, bound)) = comparison(part, '<') {
             (key, Operator::Less(bound))
         } else if let Some((key, value)) = part.split_once("!=") {
-            (key, Operator::NotIn(one(value)))
+            (key, Operator::NotIn(single(value)))
         } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
-            (key, Operator::In(one(value)))
+            (key, Operator::In(single(value)))
         } else if let Some(key) = part.strip_prefix('!') {
             (key, Operator::Absent)
         } else {
@@ -242,7 +242,7 @@ impl FieldSelector {
     /// Returns the selector with each path mapped through `name`.
     #[must_use]
     pub fn renamed(mut self, name: impl Fn(&str) -> String) -> Self {
-        self.0.iter_mut().for_each(|one| one.path = name(&one.path));
+        self.0.iter_mut().for_each(|requirement| requirement.path = name(&requirement.path));
         self
     }
 

@@ -117,7 +117,7 @@ impl From<Usage> for ResourceStats {
 impl From<NodeUsage> for NodeStats {
     fn from(usage: NodeUsage) -> Self {
         let pods = usage.pods.into_iter().map(|(uid, containers)| {
-            let containers = containers.into_iter().map(|(name, one)| (name, one.into()));
+            let containers = containers.into_iter().map(|(name, usage)| (name, usage.into()));
             let pod = PodStats { containers: containers.collect(), ..PodStats::default() };
             (uid, pod)
         });

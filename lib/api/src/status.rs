@@ -207,7 +207,7 @@ impl Status {
         let fields: Vec<String> =
             causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         let list = match fields.as_slice() {
-            [one] => one.clone(),
+            [only] => only.clone(),
             many => format!("[{}]", many.join(", ")),
         };
         let group = kind.info().group;

@@ -67,7 +67,7 @@ impl Conversion {
 
 /// The first of a webhook's review versions that Skiff can send.
 fn review_version(accepted: &[Value]) -> &'static str {
-    let known = |one: &Value| REVIEW_VERSIONS.into_iter().find(|known| one == known);
+    let known = |version: &Value| REVIEW_VERSIONS.into_iter().find(|known| version == known);
     accepted.iter().find_map(known).unwrap_or("v1")
 }
 
@@ -114,8 +114,8 @@ pub fn rule_covers(
     let (info, part) = (of.kind().info(), part.map_or("", Subresource::path));
     let fits = |pattern: &str, word: &str| pattern == "*" || pattern == word;
     let names = |pointer, word| texts(rule, pointer).any(|pattern| fits(pattern, word));
-    let mut resources =
-        texts(rule, "/resources").map(|one| one.split_once('/').unwrap_or((one, "")));
+    let mut resources = texts(rule, "/resources")
+        .map(|resource| resource.split_once('/').unwrap_or((resource, "")));
     names("/apiGroups", of.group())
         && names("/apiVersions", of.version())
         && names("/operations", operation)

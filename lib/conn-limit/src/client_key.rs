@@ -30,9 +30,9 @@ mod tests {
             ("2001:db8:1:2::1", "2001:db8:1:2:ffff::9", true),
             ("2001:db8:1:2::1", "2001:db8:1:3::1", false),
         ];
-        for (one, other, same) in cases {
+        for (first, other, same) in cases {
             let holder = |text: &str| ClientKey::of(text.parse().unwrap());
-            assert_eq!(holder(one) == holder(other), same, "{one} and {other}");
+            assert_eq!(holder(first) == holder(other), same, "{first} and {other}");
         }
     }
 }

@@ -69,7 +69,7 @@ fn every_form_of_an_archive_gives_the_same_record() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store(dir.path().into());
     let record = stored(&store, "top");
-    assert_eq!(record.layers.iter().map(|one| one.size).collect::<Vec<_>>(), [4, 3, 4]);
+    assert_eq!(record.layers.iter().map(|blob| blob.size).collect::<Vec<_>>(), [4, 3, 4]);
     let plain = archive("top");
     for form in [gzip(&plain), zstd::encode_all(&*plain, 1).unwrap(), assemble(&store, &record).0] {
         assert_eq!(open(&form).unwrap().records[0], record);

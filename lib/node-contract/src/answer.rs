@@ -140,7 +140,7 @@ impl Answer {
     #[must_use]
     pub fn of(pod: &Pod) -> Option<Self> {
         let conditions = pod.status.as_ref()?.conditions.as_ref()?;
-        let found = conditions.iter().find(|one| one.type_ == FIRST_ANSWER)?;
+        let found = conditions.iter().find(|condition| condition.type_ == FIRST_ANSWER)?;
         Self::from_condition(
             &found.status,
             found.reason.as_deref()?,

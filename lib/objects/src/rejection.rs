@@ -29,6 +29,6 @@ impl Rejection {
     #[must_use]
     pub fn of_reason(reason: &str) -> Option<Self> {
         let all = [Self::Sysctl, Self::AppArmor, Self::OperatingSystem, Self::Field];
-        all.into_iter().find(|one| one.reason() == reason)
+        all.into_iter().find(|rejection| rejection.reason() == reason)
     }
 }

@@ -32,7 +32,9 @@ impl AcmeChallenges {
         let token = path.strip_prefix(PATH)?;
         let host = without_port(host);
         let known = read(&self.0);
-        let matches = |one: &&Challenge| one.token == token && one.host.eq_ignore_ascii_case(host);
+        let matches = |challenge: &&Challenge| {
+            challenge.token == token && challenge.host.eq_ignore_ascii_case(host)
+        };
         Some(known.iter().find(matches)?.answer.as_str().into())
     }
 }
@@ -68,8 +70,10 @@ mod tests {
         let key = key.unwrap();
         let (_, shown) = X509Certificate::from_der(&key.cert[0]).unwrap();
         // RFC 8737, 3: a critical extension with the digest as an octet string.
-        let found =
-            shown.extensions().iter().find(|one| one.oid.to_id_string() == "1.3.6.1.5.5.7.1.31");
+        let found = shown
+            .extensions()
+            .iter()
+            .find(|extension| extension.oid.to_id_string() == "1.3.6.1.5.5.7.1.31");
         let found = found.unwrap();
         let expected = digest(&SHA256, b"token.key");
         assert!(found.critical && found.value.ends_with(expected.as_ref()));

@@ -112,7 +112,7 @@ impl Gateway {
             .iter()
             .map(|front| &front.listener)
             .chain(&self.admin)
-            .filter_map(|one| one.local_addr().ok())
+            .filter_map(|listener| listener.local_addr().ok())
             .collect()
     }
 

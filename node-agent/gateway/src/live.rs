@@ -107,7 +107,7 @@ impl LiveTable {
         for route in &table.routes {
             let mut upstream = |backend: &Backend| {
                 let all = next.upstreams.entry(backend.clone());
-                let one = all.or_insert_with(|| match self.upstreams.get(backend) {
+                let upstream = all.or_insert_with(|| match self.upstreams.get(backend) {
                     Some(known) => Arc::clone(known),
                     None => {
                         let new = Arc::new(Upstream::new(backend.clone()));
@@ -115,10 +115,10 @@ impl LiveTable {
                         new
                     }
                 });
-                Arc::clone(one)
+                Arc::clone(upstream)
             };
             let stable = route.backend.as_ref().ok().map(&mut upstream);
-            let canary = route.canary.as_ref().map(|one| upstream(&one.backend));
+            let canary = route.canary.as_ref().map(|canary| upstream(&canary.backend));
             let limiters = route
                 .settings
                 .rates

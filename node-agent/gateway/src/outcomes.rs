@@ -58,7 +58,7 @@ impl Outcomes {
 
     /// Forgets all requests, because they say nothing about the route as it is now.
     pub(crate) fn reset(&self, now: Instant) {
-        self.windows().into_iter().for_each(|one| one.reset(now));
+        self.windows().into_iter().for_each(|window| window.reset(now));
     }
 
     /// The record for the servers; `None` if none of the latest requests has failed.
@@ -69,9 +69,9 @@ impl Outcomes {
         now: Instant,
     ) -> Option<RouteFailures> {
         let [failed, rejected, missed] =
-            self.windows().map(|one| one.report(ingress, service, now));
+            self.windows().map(|window| window.report(ingress, service, now));
         let is_nearly_all =
-            |one: &RouteFailures| 10 * one.failures >= REJECTED_TENTHS * one.requests;
+            |route: &RouteFailures| 10 * route.failures >= REJECTED_TENTHS * route.requests;
         rejected.filter(is_nearly_all).or(failed).or(missed.filter(is_nearly_all))
     }
 }
@@ -145,7 +145,9 @@ impl Window {
             successes_since: u32::try_from(successes).ok()?,
             last: last.fault,
             last_millis_ago: u64::try_from(age.as_millis()).ok()?,
-            endpoint: last.endpoint.filter(|_| failed.all(|one| one.endpoint == last.endpoint)),
+            endpoint: last
+                .endpoint
+                .filter(|_| failed.all(|request| request.endpoint == last.endpoint)),
         })
     }
 }

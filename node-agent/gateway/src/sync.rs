@@ -166,7 +166,8 @@ impl Syncer {
         }
         let now = self.shared.clock.tick();
         let live = self.shared.live();
-        let before: Vec<_> = live.upstreams().flat_map(|one| one.current_endpoints()).collect();
+        let before: Vec<_> =
+            live.upstreams().flat_map(|upstream| upstream.current_endpoints()).collect();
         if !Arc::ptr_eq(&catalog, &self.catalog) {
             let changed = catalog.changed_since(&self.catalog);
             let mut updated = BTreeSet::new();

@@ -112,8 +112,8 @@ fn service(number: u32) -> serde_json::Value {
 
 fn slice(number: u32, revision: u64, moved: u32) -> serde_json::Value {
     let name = format!("s{number}");
-    let address = |one: u32| {
-        let last = if one == 0 { moved % 200 } else { one } + 1;
+    let address = |offset: u32| {
+        let last = if offset == 0 { moved % 200 } else { offset } + 1;
         json!({"addresses": [format!("10.42.{}.{last}", number % 250)], "nodeName": "n2"})
     };
     let endpoints: Vec<_> = (0..ENDPOINTS).map(address).collect();

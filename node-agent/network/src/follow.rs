@@ -62,7 +62,7 @@ impl Watches {
         let queued = std::iter::from_fn(|| self.events.try_recv().ok());
         for (kind, event) in first.into_iter().chain(queued) {
             if matches!(event, Event::Restarted(_)) {
-                self.unlisted.retain(|one| *one != kind);
+                self.unlisted.retain(|other| *other != kind);
             }
             apply(kind, event);
         }

@@ -98,7 +98,8 @@ impl Forward {
     /// The relay must decide this, because the rules take its connections for the node's own.
     pub(crate) fn allows(&self, client: IpAddr) -> bool {
         let contains = |range: &Cidr| range.contains(client);
-        let matches = |one: &Clients| contains(&one.range) && !one.except.iter().any(contains);
+        let matches =
+            |clients: &Clients| contains(&clients.range) && !clients.except.iter().any(contains);
         client.is_loopback() || self.clients.as_ref().is_none_or(|all| all.iter().any(matches))
     }
 }

@@ -119,7 +119,7 @@ pub(crate) async fn detach(address: Ipv4Addr) -> io::Result<()> {
 /// Whether the veth pair of an address is on a bridge.
 pub(crate) async fn is_attached(address: Ipv4Addr) -> bool {
     let found = async { link(&netlink()?, &veth_name(address)).await };
-    let is_master = |one: &LinkAttribute| matches!(one, LinkAttribute::Controller(_));
+    let is_master = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::Controller(_));
     found.await.is_ok_and(|veth| veth.attributes.iter().any(is_master))
 }
 

@@ -43,8 +43,8 @@ fn cart(world: &World, more: serde_json::Value, endpoints: &[&str]) -> Known {
 
 #[cfg(test)]
 fn askers(answers: &[Answer]) -> BTreeSet<&str> {
-    let one = |answer: &Answer| answer.as_ref().unwrap().server;
-    answers.iter().map(one).collect()
+    let server_of = |answer: &Answer| answer.as_ref().unwrap().server;
+    answers.iter().map(server_of).collect()
 }
 
 #[test]

@@ -115,8 +115,8 @@ impl Supervisor {
         if !is_directory_name(name) {
             return;
         }
-        let scrub = instruction.as_ref().and_then(|one| one.scrub.clone());
-        let assignment = instruction.map(|one| one.assignment);
+        let scrub = instruction.as_ref().and_then(|instruction| instruction.scrub.clone());
+        let assignment = instruction.map(|instruction| instruction.assignment);
         let mut state = self.state();
         if state.listener.is_empty() {
             let problem = state.listen_problem.clone();

@@ -87,7 +87,7 @@ pub(super) fn container_in(read: Read<'_>, id: &str, groups: &str) -> Option<Cou
 pub(super) fn group<'a>(groups: &'a str, controller: &str, id: &str) -> Option<&'a str> {
     let mut lines = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
     let (_, path) =
-        lines.find(|(controllers, _)| controllers.split(',').any(|one| one == controller))?;
+        lines.find(|(controllers, _)| controllers.split(',').any(|part| part == controller))?;
     let (_, rest) = path.split_once(id)?;
     path.strip_suffix(rest.trim_start_matches(|letter| letter != '/'))
 }

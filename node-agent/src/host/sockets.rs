@@ -111,7 +111,7 @@ mod tests {
     fn a_udp_socket_is_listed_until_it_connects() {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
-        let is_listed = || own().udp.iter().any(|one| one.address == address);
+        let is_listed = || own().udp.iter().any(|socket| socket.address == address);
         assert!(is_listed());
         socket.connect(address).unwrap();
         assert!(!is_listed());

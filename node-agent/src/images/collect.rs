@@ -105,7 +105,8 @@ pub(super) fn next<'a>(
     };
     let is_removable =
         |image: &&LocalImage| image.retention <= most && now.since(image.seen) >= AGE_MIN;
-    let order = |one: &&LocalImage| (one.retention, one.used, one.seen, one.image.id.clone());
+    let order =
+        |image: &&LocalImage| (image.retention, image.used, image.seen, image.image.id.clone());
     images.iter().filter(is_removable).min_by_key(order)
 }
 

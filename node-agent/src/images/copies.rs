@@ -183,9 +183,10 @@ impl Copies {
             )));
         }
         // Until the next assignment, an earlier record must not take the name back.
-        let is_outdated =
-            |one: &Record| one.canonical() == record.canonical() && one.config != record.config;
-        self.assigned.send_modify(|all| all.retain(|one| !is_outdated(one)));
+        let is_outdated = |other: &Record| {
+            other.canonical() == record.canonical() && other.config != record.config
+        };
+        self.assigned.send_modify(|all| all.retain(|record| !is_outdated(record)));
         self.reclaimer.reclaim_for(&record.name).await;
         self.fetch(record).await?;
         let Err(error) = self.load(record, self.layers_in_docker(record).await?).await else {

@@ -63,7 +63,7 @@ impl Keeper {
         let stored = self.copies.on_disk(Store::images).await?;
         let logged = std::mem::take(&mut self.failing);
         for record in self.affordable(&records).await? {
-            let is_stored = stored.iter().any(|one| one.config == record.config);
+            let is_stored = stored.iter().any(|other| other.config == record.config);
             if let Err(error) = self.keep(record, is_stored).await {
                 self.failing.insert(record.name.clone());
                 if !logged.contains(&record.name) {
@@ -87,7 +87,7 @@ impl Keeper {
         let names: Vec<_> = records.iter().map(|record| record.name.clone()).collect();
         let names = self.copies.client.needed_images(&names).await.map_err(io::Error::other)?;
         let needed: Vec<_> = records.iter().filter(|record| names.contains(&record.name)).collect();
-        let is_spare = |record: &&Record| needed.iter().all(|one| one.config != record.config);
+        let is_spare = |record: &&Record| needed.iter().all(|other| other.config != record.config);
         if disk.used_percent() >= self.limits.high {
             let old = self.copies.on_disk(|store| store.images_older_than(NEW_FOR)).await?;
             for record in old.iter().filter(is_spare) {

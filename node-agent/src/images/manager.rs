@@ -210,7 +210,7 @@ impl ImageManager {
                 }
                 Err(error) => return Err(error),
             }
-            stored.retain(|one| one.image.id != image.id);
+            stored.retain(|local_image| local_image.image.id != image.id);
             disk = runtime.disk().await?;
         }
         Ok(())

@@ -102,7 +102,7 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCall>
             let rest = rules.get(at..end).unwrap_or_default();
             rest.iter().all(|rule| rule.contains(COMMENT))
         };
-        match rules.iter().position(|one| *one == rule) {
+        match rules.iter().position(|other| *other == rule) {
             Some(at) if chain == Chain::Input || (at < end && is_last(at)) => continue,
             // The rule has no effect at its current position, so it is safe to delete it first.
             Some(at) if at >= end => {
@@ -129,7 +129,7 @@ pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<IptablesCal
     chain
         .parse(listed)
         .into_iter()
-        .filter(|rule| ours.iter().any(|one| one == rule))
+        .filter(|rule| ours.iter().any(|other| other == rule))
         .map(|rule| split_args(&format!("-D {} {rule}", chain.name())))
         .collect()
 }
@@ -154,7 +154,7 @@ mod tests {
         match step[0].as_str() {
             "-I" => chain.insert(step[2].parse::<usize>().unwrap() - 1, step[3..].join(" ")),
             "-D" => {
-                let at = chain.iter().position(|one| *one == step[2..].join(" "));
+                let at = chain.iter().position(|rule| *rule == step[2..].join(" "));
                 chain.remove(at.unwrap());
             }
             other => panic!("{other}"),

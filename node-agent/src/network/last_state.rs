@@ -66,8 +66,8 @@ struct SavedGateway {
 impl SavedGateway {
     fn of(objects: &Objects) -> Self {
         Self {
-            ingresses: objects.ingresses.iter().map(|one| json!(one)).collect(),
-            classes: objects.classes.iter().map(|one| json!(one)).collect(),
+            ingresses: objects.ingresses.iter().map(|ingress| json!(ingress)).collect(),
+            classes: objects.classes.iter().map(|class| json!(class)).collect(),
             secrets: objects.secrets.clone().into_iter().collect(),
             passwords: objects.passwords.clone().into_iter().collect(),
         }

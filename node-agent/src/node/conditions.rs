@@ -36,8 +36,8 @@ struct DesiredCondition {
 pub(super) fn conditions(health: &NodeHealth, found: &Value, now: Millis) -> Option<Value> {
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let count = all.len();
-    all.retain(|one| health.skipped.is_some() || one["type"] != OBJECTS_SKIPPED);
-    all.retain(|one| health.network.reached.is_some() || one["type"] != REACHED);
+    all.retain(|condition| health.skipped.is_some() || condition["type"] != OBJECTS_SKIPPED);
+    all.retain(|condition| health.network.reached.is_some() || condition["type"] != REACHED);
     let mut changed = all.len() < count;
     for wanted in wanted(health)
         .into_iter()

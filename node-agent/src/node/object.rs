@@ -161,9 +161,10 @@ fn direct_peers(direct: &DirectPeers, found: &Node) -> Option<Value> {
         DirectPeers::Untested => None,
         // A new node has tested nothing. A node of an older agent has no entry, and keeps its direct routes.
         DirectPeers::Pending if published.is_empty() => Some(entry(&DirectRanges::default())),
-        DirectPeers::Pending => {
-            published.iter().find(|one| one.type_() == type_).map(|one| one.0.clone())
-        }
+        DirectPeers::Pending => published
+            .iter()
+            .find(|address| address.type_() == type_)
+            .map(|address| address.0.clone()),
     }
 }
 

@@ -216,7 +216,7 @@ fn the_network_verdict_is_written_and_announced_only_when_it_changes() {
         health.network.verdict = verdict;
         let patch = status(&facts(), &health, skiff_objects::Node::of(&node), Millis(0));
         let condition = patch.as_ref().map(|patch| &patch["status"]["conditions"][5]);
-        assert_eq!(condition.and_then(|one| one["status"].as_str()), written);
+        assert_eq!(condition.and_then(|condition| condition["status"].as_str()), written);
         merge(&mut node, &patch.unwrap_or(json!({})));
     }
 }

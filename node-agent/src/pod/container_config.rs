@@ -76,7 +76,7 @@ fn runtime(pod: &DesiredPod) -> Option<String> {
 /// that namespace.
 fn host_users(spec: &PodSpec) -> bool {
     let on = |flag: Option<bool>| flag == Some(true);
-    let mut contexts = regular_containers(spec).flat_map(|one| &one.security_context);
+    let mut contexts = regular_containers(spec).flat_map(|container| &container.security_context);
     on(spec.host_users)
         || on(spec.host_network)
         || on(spec.host_pid)

@@ -137,8 +137,8 @@ pub fn resource(
         (_, "cpu" | "memory" | "ephemeral-storage") => 0,
         _ => return Err(unknown()),
     };
-    let value = amount.and_then(|one| parse(&one.0).ok()).unwrap_or(spare);
-    let divisor = selector.divisor.as_ref().and_then(|one| parse(&one.0).ok());
+    let value = amount.and_then(|quantity| parse(&quantity.0).ok()).unwrap_or(spare);
+    let divisor = selector.divisor.as_ref().and_then(|quantity| parse(&quantity.0).ok());
     let divisor =
         divisor.filter(|divisor| *divisor > 0).unwrap_or(if name == "cpu" { 1000 } else { 1 });
     // Round up, as Kubernetes does: half a core becomes 1.

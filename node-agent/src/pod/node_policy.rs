@@ -63,7 +63,8 @@ impl NodePolicy {
             let message = "spec.hostUsers: Docker on this node does not have user namespaces (userns-remap) enabled";
             return Some((Rejection::Field, message.into()));
         }
-        let contexts = super::regular_containers(spec).flat_map(|one| &one.security_context);
+        let contexts =
+            super::regular_containers(spec).flat_map(|container| &container.security_context);
         let own = contexts.flat_map(|context| &context.app_armor_profile);
         let mut profiles =
             own.chain(context.and_then(|context| context.app_armor_profile.as_ref()));

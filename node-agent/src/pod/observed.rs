@@ -49,9 +49,11 @@ impl ObservedPod {
     /// started.
     #[must_use]
     pub fn current_sandbox(&self) -> Option<&SandboxId> {
-        let started = self.all().filter(|one| one.state != ContainerState::Created);
-        let last = || started.max_by_key(|one| one.created_at);
-        self.sandbox().map(|sandbox| &sandbox.id).or_else(|| last().map(|one| &one.sandbox))
+        let started = self.all().filter(|container| container.state != ContainerState::Created);
+        let last = || started.max_by_key(|container| container.created_at);
+        self.sandbox()
+            .map(|sandbox| &sandbox.id)
+            .or_else(|| last().map(|container| &container.sandbox))
     }
 
     /// The newest attempt of the named container.
@@ -64,7 +66,7 @@ impl ObservedPod {
     #[must_use]
     pub fn started(&self, name: &str) -> [Option<&ObservedContainer>; 2] {
         let attempts = self.containers.get(name).into_iter().flatten().rev();
-        let mut started = attempts.filter(|one| one.state != ContainerState::Created);
+        let mut started = attempts.filter(|container| container.state != ContainerState::Created);
         [started.next(), started.next()]
     }
 
@@ -77,7 +79,7 @@ impl ObservedPod {
 
     /// The ids of the running containers.
     pub(crate) fn running_ids(&self) -> impl Iterator<Item = &str> {
-        self.all().filter(|one| is_running(one)).map(|one| &*one.id.0)
+        self.all().filter(|container| is_running(container)).map(|container| &*container.id.0)
     }
 
     /// All attempts of all containers.

@@ -14,7 +14,7 @@ pub fn class(spec: &PodSpec) -> &'static str {
     let containers = super::regular_containers(spec);
     let all: Vec<Option<&ResourceRequirements>> = match &spec.resources {
         Some(whole) => vec![Some(whole)],
-        None => containers.map(|one| one.resources.as_ref()).collect(),
+        None => containers.map(|container| container.resources.as_ref()).collect(),
     };
     if all.iter().all(|resources| is_guaranteed(*resources)) {
         "Guaranteed"

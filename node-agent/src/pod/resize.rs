@@ -128,7 +128,8 @@ fn check_fit<'a>(
     });
     infeasible.or_else(|| {
         let mut growing = growing();
-        let short = growing.find(|one| one.wanted.saturating_add(one.used) > one.capacity)?;
+        let short =
+            growing.find(|amount| amount.wanted.saturating_add(amount.used) > amount.capacity)?;
         Some(PendingResize {
             reason: "Deferred",
             message: format!(
@@ -149,7 +150,7 @@ fn granted(pod: &DesiredPod) -> PodSpec {
     let mut spec = pod.spec().into_owned();
     let inits = spec.init_containers.iter_mut().flatten();
     for container in inits.chain(&mut spec.containers) {
-        let is_resized = pod.part(&container.name).is_some_and(|one| one.is_resized);
+        let is_resized = pod.part(&container.name).is_some_and(|summary| summary.is_resized);
         let known = if is_resized { pod.known_status(&container.name) } else { None };
         if let Some(known) = known {
             let resources = container.resources.get_or_insert_default();

@@ -140,11 +140,13 @@ pub fn patch(uid: &str, status: &PodStatus) -> Value {
     let mut status = json!(status);
     null_missing_texts(&mut status);
     if let Some(Value::Array(conditions)) = status.get_mut("conditions") {
-        let is = |one: &Value, kinds: &[&str]| kinds.iter().any(|kind| one["type"] == *kind);
-        conditions.retain(|one| is(one, &PERMANENT_TYPES) || is(one, &RESIZE_TYPES));
+        let is =
+            |condition: &Value, kinds: &[&str]| kinds.iter().any(|kind| condition["type"] == *kind);
+        conditions
+            .retain(|condition| is(condition, &PERMANENT_TYPES) || is(condition, &RESIZE_TYPES));
         conditions.iter_mut().for_each(null_missing_texts);
         for kind in RESIZE_TYPES {
-            if !conditions.iter().any(|one| is(one, &[kind])) {
+            if !conditions.iter().any(|condition| is(condition, &[kind])) {
                 conditions.push(json!({"type": kind, "$patch": "delete"}));
             }
         }

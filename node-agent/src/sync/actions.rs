@@ -252,13 +252,13 @@ fn can_remove_evicted(pod: &DesiredPod, observed: &ObservedPod) -> bool {
         let state = known.and_then(|known| known.state.as_ref());
         state.is_some_and(|state| state.terminated.is_some())
     };
-    let mut ended = observed.all().filter(|one| exit_code(one).is_some());
+    let mut ended = observed.all().filter(|container| exit_code(container).is_some());
     pod.terminal && reason == Some(EVICTED) && !observed.is_empty() && ended.all(is_known)
 }
 
 /// Whether the servers take too long to store an eviction. They may need the very space that the pod holds.
 fn is_report_overdue(pod: &DesiredPod, observed: &ObservedPod, now: Millis) -> bool {
-    let is_old = |one: &ObservedContainer| matches!(one.state, ContainerState::Exited { finished_at, .. } if now.since(finished_at) > REPORT_MAX);
+    let is_old = |container: &ObservedContainer| matches!(container.state, ContainerState::Exited { finished_at, .. } if now.since(finished_at) > REPORT_MAX);
     pod.evicted.is_some() && !observed.is_empty() && observed.all().all(is_old)
 }
 
@@ -338,7 +338,7 @@ fn remove_sandboxes(observed: &ObservedPod) -> impl Iterator<Item = Action> {
 fn remove_old_attempts(observed: &ObservedPod) -> impl Iterator<Item = Action> {
     observed.containers.values().flat_map(|attempts| {
         let old = attempts.len().saturating_sub(ATTEMPTS_KEPT);
-        let dead = attempts.iter().take(old).filter(|one| !is_running(one));
+        let dead = attempts.iter().take(old).filter(|container| !is_running(container));
         dead.map(|container| Action::RemoveContainer(container.id.clone()))
     })
 }

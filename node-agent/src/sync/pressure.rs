@@ -161,8 +161,9 @@ impl HostMonitor {
                 .clone()
                 .into_iter()
                 .flat_map(|disk| [Resource::Space(disk.clone()), Resource::Inodes(disk)]);
-            trackers =
-                all.map(|one| (one.clone(), trackers.remove(&one).unwrap_or_default())).collect();
+            trackers = all
+                .map(|resource| (resource.clone(), trackers.remove(&resource).unwrap_or_default()))
+                .collect();
             let mut message = None;
             let mut is_full = false;
             for (resource, tracker) in &mut trackers {

@@ -234,8 +234,8 @@ async fn kill_pods(runtime: &dyn Runtime, volume: &Attachment) -> io::Result<()>
     for pod in &pods {
         stops.extend(
             pod.all()
-                .filter(|one| is_running(one))
-                .map(|one| runtime.stop_container(&one.id, Duration::ZERO)),
+                .filter(|container| is_running(container))
+                .map(|container| runtime.stop_container(&container.id, Duration::ZERO)),
         );
     }
     join_all(stops).await.into_iter().collect::<Result<(), _>>().map_err(io::Error::other)?;

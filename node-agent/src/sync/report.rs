@@ -55,11 +55,11 @@ pub fn status(inputs: &StatusInputs<'_>) -> PodStatus {
     let reported = containers::report(inputs);
     let (phase, cause) = phase::of(inputs, &reported);
     let (ephemeral, reported): (Vec<_>, Vec<_>) =
-        reported.into_iter().partition(|one| one.role == Role::Ephemeral);
+        reported.into_iter().partition(|report| report.role == Role::Ephemeral);
     let (inits, mains): (Vec<_>, Vec<_>) =
         reported.into_iter().partition(|container| container.role != Role::Main);
-    let serving = inits.iter().chain(&mains).filter(|one| one.role != Role::Init);
-    let unready = names(serving.filter(|one| !one.status.ready));
+    let serving = inits.iter().chain(&mains).filter(|report| report.role != Role::Init);
+    let unready = names(serving.filter(|report| !report.status.ready));
     let is_being_resized = |part| containers::is_being_resized(inputs, part);
     let progress = PodProgress {
         phase,
@@ -100,7 +100,7 @@ fn incomplete(
     inits: &[containers::ContainerReport],
     mains: &[containers::ContainerReport],
 ) -> String {
-    if mains.iter().any(|one| one.status.container_id.is_some()) {
+    if mains.iter().any(|report| report.status.container_id.is_some()) {
         return String::new();
     }
     names(inits.iter().filter(|container| match container.role {
@@ -111,7 +111,7 @@ fn incomplete(
 }
 
 fn names<'a>(containers: impl Iterator<Item = &'a containers::ContainerReport>) -> String {
-    containers.map(|one| one.status.name.as_str()).collect::<Vec<_>>().join(" ")
+    containers.map(|report| report.status.name.as_str()).collect::<Vec<_>>().join(" ")
 }
 
 fn pod_ip(inputs: &StatusInputs<'_>) -> Option<String> {

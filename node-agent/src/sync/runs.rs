@@ -99,12 +99,12 @@ impl Runs {
                 pod.parts.iter().filter_map(|part| observed.get(uid)?.started(&part.name)[0]);
             let can_finish =
                 pod.restart != RestartPolicy::Always && !pod.terminal && pod.deletion.is_none();
-            for one in started {
-                let run = Run { attempt: one.container.attempt, exit: exit_code(one) };
+            for container in started {
+                let run = Run { attempt: container.container.attempt, exit: exit_code(container) };
                 let is_final =
                     run.exit.is_some_and(|code| code == 0 || pod.restart == RestartPolicy::Never);
-                if known.learn(key(&one.container), run) && can_finish && is_final {
-                    let file = self.file(&one.container, run.exit);
+                if known.learn(key(&container.container), run) && can_finish && is_final {
+                    let file = self.file(&container.container, run.exit);
                     // The pod's status is the other copy of this fact, so a pass does not wait for the disk.
                     spawn_blocking(move || create(&file));
                 }

@@ -179,8 +179,8 @@ mod tests {
             assert_eq!(found.unwrap_or_default(), expected, "{name}");
         }
         let written = StorageUsage { files: 1025, ..StorageUsage::default() };
-        let one = pod(json!([limited("a", "1Ki")]), json!([]));
-        assert!(exceeded_limit(&one, &written).is_some(), "a long last message");
+        let desired_pod = pod(json!([limited("a", "1Ki")]), json!([]));
+        assert!(exceeded_limit(&desired_pod, &written).is_some(), "a long last message");
         let both = pod(json!([limited("a", "1Ki"), limited("b", "1Mi")]), json!([]));
         assert_eq!(
             exceeded_limit(&both, &used(0, 1025, 0)).unwrap(),

@@ -315,7 +315,8 @@ impl PodWorker {
         self.record_failure(name, kind, &message);
         let message = match kind {
             FailureKind::Image => {
-                let image = desired.container(name).and_then(|one| one.image.as_deref());
+                let image =
+                    desired.container(name).and_then(|container| container.image.as_deref());
                 format!("Failed to pull image {:?}: {message}", image.unwrap_or(""))
             }
             FailureKind::ImageName | FailureKind::PostStart | FailureKind::Volume => message,
@@ -337,8 +338,10 @@ impl PodWorker {
     /// Whether an action removes something of a deleted pod that can no longer run. A disk that refuses this must not
     /// hold up the deletion; the removal is repeated afterwards.
     fn is_only_cleanup(&self, action: &Action) -> bool {
-        let has_ended =
-            self.observed.all().all(|one| crate::sync::actions::exit_code(one).is_some());
+        let has_ended = self
+            .observed
+            .all()
+            .all(|container| crate::sync::actions::exit_code(container).is_some());
         !self.should_keep_running()
             && has_ended
             && !matches!(action, Action::KeepVolumes | Action::ConfirmDeletion)

@@ -107,12 +107,16 @@ impl Tunnel {
 /// The running containers that have a CPU or memory limit, with their ages.
 fn with_limits(pods: &ObservedPods) -> impl Iterator<Item = (&ObservedContainer, Duration)> {
     let now = wall_clock();
-    pods.values().flat_map(ObservedPod::all).filter_map(move |one| {
-        let ContainerState::Running { started_at } = one.state else {
+    pods.values().flat_map(ObservedPod::all).filter_map(move |container| {
+        let ContainerState::Running { started_at } = container.state else {
             return None;
         };
         let has_limit = |of: &Resources| of.cpu_quota_micros.is_some() || of.memory_bytes.is_some();
-        one.resources.as_ref().is_none_or(has_limit).then(|| (one, now.since(started_at)))
+        container
+            .resources
+            .as_ref()
+            .is_none_or(has_limit)
+            .then(|| (container, now.since(started_at)))
     })
 }
 
@@ -122,23 +126,24 @@ impl Samples {
         let mut histories = self.containers.lock().unwrap_or_else(PoisonError::into_inner);
         let mut before = std::mem::take(&mut *histories);
         let mut limited = Vec::new();
-        for (one, age) in with_limits(pods) {
+        for (container, age) in with_limits(pods) {
             let now = Instant::now();
-            let history = before.remove(&one.id).unwrap_or_else(|| History::new(now, age));
-            let history = histories.entry(one.id.clone()).or_insert(history);
-            let Some(counters) = runtime.limit_counters(&one.id) else {
+            let history = before.remove(&container.id).unwrap_or_else(|| History::new(now, age));
+            let history = histories.entry(container.id.clone()).or_insert(history);
+            let Some(counters) = runtime.limit_counters(&container.id) else {
                 continue;
             };
             history.add(now, counters);
             limited.push(Limited {
-                pod: one.container.pod.uid.to_string(),
-                container: one.container.name.to_string(),
+                pod: container.container.pod.uid.to_string(),
+                container: container.container.name.to_string(),
                 throttled_percent: history.throttled_percent(now, counters),
                 oom_kills: history.oom_kills(counters),
             });
         }
-        limited.retain(|one| one.oom_kills > 0 || one.throttled_percent > 0);
-        limited.sort_by_key(|one| Reverse((one.oom_kills, one.throttled_percent)));
+        limited.retain(|container| container.oom_kills > 0 || container.throttled_percent > 0);
+        limited
+            .sort_by_key(|container| Reverse((container.oom_kills, container.throttled_percent)));
         limited.truncate(LIMITED_MAX);
         limited
     }

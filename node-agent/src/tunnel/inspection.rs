@@ -62,9 +62,9 @@ impl Tunnel {
     async fn facts_of(&self, image: &str, found: ImageInfo) -> io::Result<Facts> {
         // Only the list tells a registry's digests from those that the containerd store gives every image.
         let listed = self.runtime.images().await.map_err(io::Error::other)?.images;
-        let own = listed.iter().filter(|one| one.id == found.summary.id);
+        let own = listed.iter().filter(|image| image.id == found.summary.id);
         let wanted = ImageName::parse(image);
-        let digests = own.flat_map(|one| &one.names).filter_map(|name| {
+        let digests = own.flat_map(|image| &image.names).filter_map(|name| {
             let name = ImageName::parse(name);
             let is_same =
                 name.registry() == wanted.registry() && name.repository() == wanted.repository();

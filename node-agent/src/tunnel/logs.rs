@@ -153,9 +153,9 @@ impl LogRequest {
         let observed = view.observed_pods.get(&*self.uid);
         let attempts = observed.and_then(|pod| pod.containers.get(name.as_str()));
         let attempts = attempts.into_iter().flatten();
-        let mut started = attempts.filter(|one| one.state != ContainerState::Created);
-        let found = started.find(|one| one.container.attempt >= number);
-        if let Some(found) = found.filter(|one| one.container.attempt == number) {
+        let mut started = attempts.filter(|container| container.state != ContainerState::Created);
+        let found = started.find(|container| container.container.attempt >= number);
+        if let Some(found) = found.filter(|container| container.container.attempt == number) {
             return Ok(found.id.clone());
         }
         let pod = view.desired.pods.get(&*self.uid);

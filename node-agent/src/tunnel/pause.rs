@@ -27,7 +27,7 @@ impl Tunnel {
 
     async fn writers(&self, volume: &str) -> io::Result<Vec<ContainerId>> {
         let mut containers = self.runtime.list().await.map_err(io::Error::other)?.containers;
-        containers.retain(|one| !matches!(one.state, ContainerState::Exited { .. }));
+        containers.retain(|container| !matches!(container.state, ContainerState::Exited { .. }));
         let (volumes, view, volume) =
             (self.volumes.clone(), self.view.borrow().clone(), volume.to_owned());
         let writes = move |ObservedContainer { container, .. }: &ObservedContainer| {
@@ -46,7 +46,7 @@ impl Tunnel {
             claims.get(&volume).is_some_and(|names| names.iter().any(mounts))
         };
         Ok(spawn_blocking(move || {
-            containers.into_iter().filter(writes).map(|one| one.id).collect()
+            containers.into_iter().filter(writes).map(|container| container.id).collect()
         })
         .await?)
     }

@@ -74,8 +74,8 @@ impl Tunnel {
         let pods = Arc::clone(&self.view.borrow().observed_pods);
         let runtime = Arc::clone(&self.runtime);
         let read = tokio::task::spawn_blocking(move || {
-            let mut running = pods.get(&uid)?.all().filter(|one| is_running(one));
-            running.find_map(|one| runtime.listeners(&one.id))
+            let mut running = pods.get(&uid)?.all().filter(|container| is_running(container));
+            running.find_map(|container| runtime.listeners(&container.id))
         });
         timeout(PASSIVE_TIMEOUT + CONNECT_TIMEOUT, read).await.ok()?.ok()?
     }

@@ -125,7 +125,7 @@ fn note_refusal(admission: &Admission, why: &str) {
 
 /// Pings addresses on behalf of the leader, and responds with those that replied.
 async fn ping(addresses: &[&str]) -> Result<TunnelResponse, Status> {
-    let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
+    let parsed: Option<_> = addresses.iter().map(|address| address.parse().ok()).collect();
     let invalid = || bad_request(format!("expected at most {PING_MAX} IPv4 addresses"));
     let addresses = parsed.filter(|_| addresses.len() <= PING_MAX).ok_or_else(invalid)?;
     let replied = skiff_network::ping::ping(&addresses, PING_TIMEOUT).await;

@@ -111,7 +111,7 @@ impl Tunnel {
     fn running(&self, uid: &str, name: &str) -> Result<ContainerId, Status> {
         let view = self.view.borrow();
         let latest = view.observed_pods.get(uid).and_then(|pod| pod.latest(name));
-        match latest.filter(|one| is_running(one)) {
+        match latest.filter(|container| is_running(container)) {
             Some(running) => Ok(running.id.clone()),
             None => Err(bad_request(format!("container {name:?} is not running"))),
         }

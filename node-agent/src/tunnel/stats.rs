@@ -86,14 +86,14 @@ fn pod(
 ) -> PodStats {
     let mut found = PodStats::default();
     // The attempts of a container are in order, so the newest one determines the result.
-    for one in observed.all() {
-        let name = &one.container.name;
-        let read = is_running(one).then(|| runtime.stats(&one.id)).flatten();
+    for container in observed.all() {
+        let name = &container.container.name;
+        let read = is_running(container).then(|| runtime.stats(&container.id)).flatten();
         let mut resources = read.as_ref().map(|read| read.resources).unwrap_or_default();
-        let was_killed = matches!(one.state, ContainerState::Exited { oom_killed: true, .. });
+        let was_killed = matches!(container.state, ContainerState::Exited { oom_killed: true, .. });
         let kills = resources.oom_kills.unwrap_or(u64::from(was_killed));
         let count = oom_kills.entry(Arc::clone(name)).or_default();
-        resources.oom_kills = Some(count.observe(one.container.attempt, kills));
+        resources.oom_kills = Some(count.observe(container.container.attempt, kills));
         found.containers.insert(name.to_string(), resources);
         if let Some(read) = read {
             found.interfaces = read.interfaces;

@@ -71,12 +71,13 @@ impl Meter {
 }
 
 fn sample(runtime: &dyn Runtime, observed_pods: &ObservedPods) -> Sample {
-    let running = observed_pods.values().flat_map(ObservedPod::all).filter(|one| is_running(one));
+    let running =
+        observed_pods.values().flat_map(ObservedPod::all).filter(|container| is_running(container));
     Sample {
         at: Instant::now(),
         node: counters::machine(),
         containers: running
-            .filter_map(|one| Some((one.id.clone(), runtime.counters(&one.id)?)))
+            .filter_map(|container| Some((container.id.clone(), runtime.counters(&container.id)?)))
             .collect(),
     }
 }
@@ -89,17 +90,17 @@ fn between(first: &Sample, last: &Sample, observed_pods: &ObservedPods, now: Mil
         node: first.node.zip(last.node).map(|(first, last)| last.since(first.cpu_nanos, window)),
         pods: BTreeMap::new(),
     };
-    for one in observed_pods.values().flat_map(ObservedPod::all) {
+    for container in observed_pods.values().flat_map(ObservedPod::all) {
         if let (Some(counters), ContainerState::Running { started_at }) =
-            (last.containers.get(&one.id), &one.state)
+            (last.containers.get(&container.id), &container.state)
         {
-            let usage = match first.containers.get(&one.id) {
+            let usage = match first.containers.get(&container.id) {
                 Some(first) => counters.since(first.cpu_nanos, window),
                 None => counters.since(0, now.since(*started_at)),
             };
-            let uid = one.container.pod.uid.to_string();
+            let uid = container.container.pod.uid.to_string();
             let pod = found.pods.entry(uid).or_default();
-            pod.insert(one.container.name.to_string(), usage);
+            pod.insert(container.container.name.to_string(), usage);
         }
     }
     found

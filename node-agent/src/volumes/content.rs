@@ -101,7 +101,7 @@ struct FileSource<'a> {
 #[must_use]
 pub fn wanted(pod: &DesiredPod) -> RefSet {
     let sources = pod.volumes().flat_map(sources);
-    let mut wanted: RefSet = sources.map(|one| Ref::new(one.kind, one.name)).collect();
+    let mut wanted: RefSet = sources.map(|source| Ref::new(source.kind, source.name)).collect();
     // Fetch the root CA too, because tokens are renewed when the cluster's CAs change.
     if !crate::pod::service_account::wanted(pod).is_empty() {
         wanted.insert(Ref::new(RefKind::ConfigMap, ROOT_CA));

@@ -66,8 +66,9 @@ fn below(table: &[u8], dir: &Path) -> Vec<MountEntry> {
         .filter_map(|line| {
             let mut fields = line.split(|byte| *byte == b' ').skip(4);
             let (mount_point, options) = (fields.next()?, fields.next()?);
-            let has =
-                |name: &str| options.split(|byte| *byte == b',').any(|one| one == name.as_bytes());
+            let has = |name: &str| {
+                options.split(|byte| *byte == b',').any(|part| part == name.as_bytes())
+            };
             let found = OPTIONS.iter().filter(|(name, _)| has(name));
             Some(MountEntry {
                 mount_point: unescape(mount_point).into(),

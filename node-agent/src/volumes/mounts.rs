@@ -114,8 +114,8 @@ impl Volumes {
         let volume = volume.ok_or_else(|| VolumeError::Unknown { volume: mount.name.clone() })?;
         let holds_files = content::holds_files(volume);
         let claimed = self.claimed(start.pod, volume)?;
-        let read_only =
-            mount.read_only == Some(true) || claimed.as_ref().is_some_and(|one| one.read_only);
+        let read_only = mount.read_only == Some(true)
+            || claimed.as_ref().is_some_and(|volume| volume.read_only);
         let dir = match claimed.map(|claimed| self.locate(start.pod, volume, claimed)) {
             None => self.dir(start.pod, volume),
             Some((dir, None)) => dir,
@@ -276,7 +276,7 @@ pub(crate) fn absolute(path: &str) -> String {
 fn points(found: &[ResolvedMount]) -> Vec<(&MountPointParent, MountPoint<'_>)> {
     found
         .iter()
-        .map(|one| (Path::new(&one.mount.target), one.shape))
+        .map(|mount| (Path::new(&mount.mount.target), mount.shape))
         .chain(STANDARD_FILES.map(|path| (Path::new(path), MountPointType::File)))
         .filter_map(|(target, shape)| {
             let around = found.iter().filter_map(|outer| {

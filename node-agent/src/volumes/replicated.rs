@@ -157,7 +157,9 @@ impl Replicated {
     /// The names of the volumes that may be open. Forgets the others.
     pub(crate) fn active(&self) -> Vec<String> {
         let mut all = locked(&self.attachments);
-        all.retain(|_, one| Arc::get_mut(one).is_none_or(|unused| !unused.get_mut().is_closed));
+        all.retain(|_, volume| {
+            Arc::get_mut(volume).is_none_or(|unused| !unused.get_mut().is_closed)
+        });
         all.keys().cloned().collect()
     }
 

@@ -326,7 +326,7 @@ async fn the_limits_of_a_running_container_are_updated() {
     let id = rig.run(&spec).await;
     let has = async || {
         let observed = rig.runtime.list().await.unwrap();
-        observed.containers.first().and_then(|one| one.resources)
+        observed.containers.first().and_then(|container| container.resources)
     };
     assert_eq!(has().await, Some(spec.resources));
     for wanted in [bounds(1024, 100_000, 128), bounds(256, 25_000, 32)] {

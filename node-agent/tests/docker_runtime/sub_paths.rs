@@ -76,9 +76,9 @@ impl Volume {
         let prefix = format!("skiff-{}", self.uid);
         fs::read_dir("/run")
             .unwrap()
-            .map(|one| one.unwrap())
-            .filter(|one| one.file_name().to_string_lossy().starts_with(&prefix))
-            .map(|one| one.path())
+            .map(|entry| entry.unwrap())
+            .filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix))
+            .map(|entry| entry.path())
             .collect()
     }
 }

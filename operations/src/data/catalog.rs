@@ -58,5 +58,5 @@ pub(super) fn describe(point: &Point) -> String {
 
 /// One line for each point, to follow a message.
 pub(super) fn offers(points: &[Point]) -> String {
-    points.iter().map(|one| format!("\n  {}", describe(one))).collect()
+    points.iter().map(|point| format!("\n  {}", describe(point))).collect()
 }

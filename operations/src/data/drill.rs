@@ -148,8 +148,8 @@ async fn until_one_is_ready(
 ) -> Result<(), Error> {
     loop {
         let mut last = Ok(());
-        for one in workloads.chunks(1) {
-            last = ready::until(&session.client, one, Duration::ZERO, &session.observer).await;
+        for workload in workloads.chunks(1) {
+            last = ready::until(&session.client, workload, Duration::ZERO, &session.observer).await;
             if last.is_ok() {
                 break;
             }

@@ -53,7 +53,7 @@ impl Recovery {
         let source = own.iter().chain(&all).find(|point| point.location == from);
         let is_whole_volume = from.starts_with("pv/") && self.node.is_none();
         let source =
-            source.filter(|one| is_whole_volume && (stored.is_none() || one.role.is_trash()));
+            source.filter(|point| is_whole_volume && (stored.is_none() || point.role.is_trash()));
         match (source, from.strip_prefix(SCHEDULE)) {
             (Some(source), _) => self.take_over(source).await?,
             (None, Some(schedule)) => return Box::pin(self.of_schedule(schedule)).await.map(Some),
@@ -192,10 +192,10 @@ impl Claim {
 
     /// Records that unknown data, on all its nodes, is no longer newer than the claim that was restored from it.
     async fn settle_ambiguity(&self, source: &Value) -> Result<(), Error> {
-        let is_rival = |one: &&Value| {
-            annotation(one, FORMER_ROLE) == "live"
-                && annotation(one, volume::COPY_OF) == name_of(&self.key)
-                && data_name(one) == data_name(source)
+        let is_rival = |volume: &&Value| {
+            annotation(volume, FORMER_ROLE) == "live"
+                && annotation(volume, volume::COPY_OF) == name_of(&self.key)
+                && data_name(volume) == data_name(source)
         };
         if is_rival(&source) {
             for rival in self.volumes().await?.iter().filter(is_rival) {
@@ -238,9 +238,9 @@ fn mention_others(session: &Session, own: &[Point], from: &str) {
 /// If it has none, or several.
 pub async fn in_trash(session: &Session, claim: &Key) -> Result<String, Error> {
     let mut own = catalog::read(&session.client, Some(&claim.namespace)).await?.points;
-    own.retain(|one| one.claim == name_of(claim) && one.role.is_trash());
+    own.retain(|point| point.claim == name_of(claim) && point.role.is_trash());
     match own.as_slice() {
-        [one] => Ok(volume_name(one)),
+        [point] => Ok(volume_name(point)),
         [] => Err(DataFailure::NotInTrash(name_of(claim)).into()),
         _ => Err(DataFailure::InTrashTwice(claim.name.to_string(), offers(&own)).into()),
     }

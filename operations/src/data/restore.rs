@@ -110,7 +110,7 @@ async fn read_record(
     repository: Option<&Repository>,
     scope: &Scope,
 ) -> Result<(Key, RestoreRecord), Error> {
-    let location = repository.map_or("", |one| &one.access.repository);
+    let location = repository.map_or("", |repository| &repository.access.repository);
     let identity = format!("{location} {scope:?}");
     let hash = hex::encode(digest(&SHA256, identity.as_bytes()));
     let name = format!("{}{hash:.12}", policy::RESTORE);
@@ -188,7 +188,8 @@ async fn restore(
 impl Restore<'_> {
     async fn read_backup(&self, repository: &Repository) -> Result<RestoreSource, Error> {
         let mut catalog: Catalog = repository.call(Operation::List).await?;
-        let is_own = |one: &Backup| one.cluster == catalog.cluster && self.scope.is_in(one);
+        let is_own =
+            |backup: &Backup| backup.cluster == catalog.cluster && self.scope.is_in(backup);
         if self.args.takes_newest && catalog.items.iter().any(is_own) {
             catalog.items.retain(is_own);
         }

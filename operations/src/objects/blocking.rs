@@ -26,7 +26,7 @@ pub async fn first(client: &Client, key: &Key) -> Option<Problem> {
 /// A problem on one line, as in `pod "x": CrashLoop: …`.
 #[must_use]
 pub fn line(problem: &Problem) -> String {
-    let pod = problem.chain.iter().find(|one| one.kind == "Pod");
+    let pod = problem.chain.iter().find(|reference| reference.kind == "Pod");
     let mut parts: Vec<_> = pod.map(|pod| format!("pod {:?}:", pod.name)).into_iter().collect();
     parts.push(format!("{:?}: {}", problem.cause, problem.summary));
     parts.extend(problem.evidence.first().cloned());

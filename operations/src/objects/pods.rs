@@ -57,7 +57,7 @@ fn best_of<'a>(pods: &'a [Value], broken: &BTreeSet<String>) -> Option<&'a Value
 #[must_use]
 pub fn default_container(pod: &Pod) -> Option<&str> {
     let containers = pod.spec().containers();
-    let mut names = containers.iter().map(|one| one.name());
+    let mut names = containers.iter().map(|container| container.name());
     let default = json::annotation(pod, DEFAULT_CONTAINER);
     names.clone().find(|name| *name == default).or(names.next())
 }

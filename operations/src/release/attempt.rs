@@ -82,10 +82,10 @@ impl Held {
         let project = &self.project;
         let mut basis = project.basis().await?;
         let attempts = basis.record.items.iter_mut().rev();
-        let attempts = attempts.take_while(|one| one.outcome != Outcome::Succeeded);
-        let migrations = attempts.flat_map(|one| &mut one.migrations);
+        let attempts = attempts.take_while(|release| release.outcome != Outcome::Succeeded);
+        let migrations = attempts.flat_map(|release| &mut release.migrations);
         let mut has_waited = false;
-        for migration in migrations.filter(|one| one.succeeded.is_none()) {
+        for migration in migrations.filter(|migration| migration.succeeded.is_none()) {
             self.until_migrated(migration, deadline).await?;
             has_waited = true;
         }
@@ -151,7 +151,7 @@ impl Attempt {
             namespace: project.namespace.clone(),
             revision: held.revision,
             source: intent.source,
-            migrate: inherited.map(|one| one.migrate.clone()).unwrap_or_default(),
+            migrate: inherited.map(|release| release.migrate.clone()).unwrap_or_default(),
             ..Release::default()
         };
         let attempt = Self { held, basis, release };
@@ -211,7 +211,7 @@ impl Attempt {
         match result {
             Ok(running) => match self.succeed(target).await {
                 Ok(()) => {
-                    let ready = running.iter().map(|one| one.workload.clone());
+                    let ready = running.iter().map(|running| running.workload.clone());
                     ready.for_each(|key| self.project().tell(Progress::Ready(key)));
                     Ok(running)
                 }
@@ -244,7 +244,7 @@ impl Attempt {
         };
         match Box::pin(steps).await {
             Ok(running) => {
-                let ready = running.into_iter().map(|one| one.workload);
+                let ready = running.into_iter().map(|running| running.workload);
                 ready.for_each(|key| self.project().tell(Progress::Ready(key)));
                 Ok(())
             }
@@ -289,14 +289,14 @@ impl Attempt {
         self.basis.live = self.project().objects().await?;
         // The services that the target does not name, such as those of another profile, keep their images.
         let exists = |name: &String| {
-            let mut services = self.basis.live.iter().map(|(_, one)| service_of(one));
+            let mut services = self.basis.live.iter().map(|(_, object)| service_of(object));
             services.any(|service| service.as_ref() == Some(name))
         };
         let mut images = self.basis.images();
         images.retain(|name, _| exists(name));
         images.append(&mut self.release.images);
-        let once = target.services.iter().filter(|one| one.role != super::Role::Lasting);
-        let once: Vec<_> = once.filter_map(|one| Some(&one.workload()?.key)).collect();
+        let once = target.services.iter().filter(|service| service.role != super::Role::Lasting);
+        let once: Vec<_> = once.filter_map(|service| Some(&service.workload()?.key)).collect();
         let lasting = self.basis.live.iter().filter(|(key, _)| !once.contains(&key));
         let snapshot = Snapshot::of(&lasting.cloned().collect::<Vec<_>>());
         self.release.content = self.project().save_snapshot(&snapshot).await?;
@@ -370,7 +370,9 @@ impl Attempt {
     /// Records the end of a service, if it is a migration of this attempt.
     pub(super) async fn end_migration(&mut self, name: &str, succeeded: bool) -> Result<(), Error> {
         let mut all = self.release.migrations.iter_mut();
-        let Some(migration) = all.find(|one| one.name == name && one.succeeded.is_none()) else {
+        let Some(migration) =
+            all.find(|migration| migration.name == name && migration.succeeded.is_none())
+        else {
             return Ok(());
         };
         migration.succeeded = Some(succeeded);

@@ -46,9 +46,9 @@ pub enum Return {
 /// The release that a rollback, or a chain of them, has brought back; else the release itself.
 fn origin(record: &Record, release: &Release) -> u32 {
     let mut number = release.number;
-    for one in record.good() {
-        if one.number == number {
-            number = one.returns_to.unwrap_or(number);
+    for release in record.good() {
+        if release.number == number {
+            number = release.returns_to.unwrap_or(number);
         }
     }
     number
@@ -62,14 +62,15 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
             return Err(Refusal::NoRelease(basis.namespace.clone()));
         }
         (Goal::Number(number), _) => {
-            let found = record.good().find(|one| one.number == number);
+            let found = record.good().find(|release| release.number == number);
             found.ok_or(Refusal::NoSuchRelease(number))?
         }
         (Goal::Previous, None) => return Err(Refusal::NoEarlierRelease),
         (Goal::Previous, Some(current)) if has_leftovers => current,
         (Goal::Previous, Some(current)) => {
             let origin = origin(record, current);
-            let is_earlier = |one: &&Release| one.number < origin && one.content != current.content;
+            let is_earlier =
+                |release: &&Release| release.number < origin && release.content != current.content;
             let found = record.good().find(is_earlier);
             found.ok_or(Refusal::NoEarlierRelease)?
         }
@@ -91,10 +92,10 @@ fn before(
     has_leftovers: bool,
 ) -> Result<Result<&Release, Return>, Refusal> {
     let mut all = record.items.iter();
-    let undone = all.find(|one| one.number == number);
+    let undone = all.find(|release| release.number == number);
     let undone = undone.ok_or(Refusal::NoSuchRelease(number))?;
     if undone.outcome != Outcome::Succeeded {
-        if !has_leftovers || record.attempts().all(|one| one.number != number) {
+        if !has_leftovers || record.attempts().all(|release| release.number != number) {
             return Ok(Err(Return::Nothing));
         }
         return Ok(record.current().ok_or(Return::Removal));
@@ -105,9 +106,11 @@ fn before(
     if !record.current().is_some_and(is_running) {
         return Err(Refusal::Superseded(number));
     }
-    let is_earlier = |one: &&Release| one.number < number && one.content != undone.content;
+    let is_earlier =
+        |release: &&Release| release.number < number && release.content != undone.content;
     // Nothing is known about the time before a release that was adopted, or before the oldest of those that are kept.
-    let is_adopted = |one: &Release| one.number < number && one.action == Action::Adopted;
+    let is_adopted =
+        |release: &Release| release.number < number && release.action == Action::Adopted;
     let is_complete = record.good().count() < KEPT && !record.good().any(is_adopted);
     match record.good().find(is_earlier) {
         Some(former) => Ok(Ok(former)),
@@ -121,10 +124,10 @@ pub(super) fn replicas_after<'a>(
     releases: impl DoubleEndedIterator<Item = &'a Release>,
     number: u32,
 ) -> BTreeMap<String, i32> {
-    let has_acted = |one: &&Release| one.outcome != Outcome::TakenBack;
-    let later = releases.rev().take_while(|one| one.number != number);
+    let has_acted = |release: &&Release| release.outcome != Outcome::TakenBack;
+    let later = releases.rev().take_while(|release| release.number != number);
     let changes = later.filter(has_acted);
-    changes.flat_map(|one| one.replicas_before.clone()).collect()
+    changes.flat_map(|release| release.replicas_before.clone()).collect()
 }
 
 /// What brings a snapshot back.
@@ -153,15 +156,15 @@ impl Restoration<'_> {
             }
         }
         for (name, mut objects) in own {
-            objects.retain(|one| !self.would_run_again(one));
-            objects.sort_by_key(|one| !is_workload(&one.key));
-            if !objects.first().is_some_and(|one| is_workload(&one.key)) {
+            objects.retain(|desired| !self.would_run_again(desired));
+            objects.sort_by_key(|desired| !is_workload(&desired.key));
+            if !objects.first().is_some_and(|desired| is_workload(&desired.key)) {
                 target.shared.extend(objects);
                 continue;
             }
             target.services.push(Service { name, objects, after: Vec::new(), role: Role::Lasting });
         }
-        let leaving = self.live.iter().filter(|one| self.is_leaving(one));
+        let leaving = self.live.iter().filter(|stored| self.is_leaving(stored));
         target.leaving = leaving.map(|(key, _)| key.clone()).collect();
         target
     }

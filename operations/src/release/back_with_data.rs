@@ -44,7 +44,7 @@ struct Choice {
 }
 
 fn has_point(points: &[ReleasePoint], release: &Release) -> bool {
-    points.iter().any(|one| one.before == release.into())
+    points.iter().any(|point| point.before == release.into())
 }
 
 /// Whether the data may be other than before a release. A rollback has a point exactly if it has exchanged the data.
@@ -53,7 +53,7 @@ fn has_changed_data(points: &[ReleasePoint], release: &Release) -> bool {
         return has_point(points, release) || release.outcome == Outcome::Succeeded;
     }
     let mut migrations = release.migrations.iter();
-    migrations.any(|one| one.succeeded != Some(false))
+    migrations.any(|migration| migration.succeeded != Some(false))
         || release.opens_data && release.step >= Step::Switch
 }
 
@@ -64,33 +64,37 @@ fn choose(
     number: Option<u32>,
     before: Option<u32>,
 ) -> Result<Choice, Refusal> {
-    let find = |number: u32| record.items.iter().find(|one| one.number == number);
+    let find = |number: u32| record.items.iter().find(|release| release.number == number);
     let fits = |own: Option<u32>, wanted: Option<u32>| {
         own.is_some() && wanted.is_none_or(|_| own == wanted)
     };
-    let is_same = |one: &&Release| fits(one.returns_to, number) && fits(one.data_before, before);
+    let is_same =
+        |release: &&Release| fits(release.returns_to, number) && fits(release.data_before, before);
     let unfinished: Vec<_> = record.attempts().take_while(is_same).collect();
     let repeated = unfinished.first();
     let number = number.or_else(|| repeated?.returns_to);
     let before = before.or_else(|| repeated?.data_before);
-    let is_restored = unfinished
-        .iter()
-        .any(|one| has_point(points, one) && (one.returns_to, one.data_before) == (number, before));
+    let is_restored = unfinished.iter().any(|release| {
+        has_point(points, release) && (release.returns_to, release.data_before) == (number, before)
+    });
     // A failed migration may have done a part of its work.
-    let is_touched = |one: &&Release| has_changed_data(points, one) || !one.migrations.is_empty();
+    let is_touched =
+        |release: &&Release| has_changed_data(points, release) || !release.migrations.is_empty();
     let last = before.or_else(|| Some(record.items.iter().rfind(is_touched)?.number));
-    let earlier = || Some(record.good().find(|one| Some(one.number) < last)?.number);
+    let earlier = || Some(record.good().find(|release| Some(release.number) < last)?.number);
     let to = number.or_else(earlier).ok_or(Refusal::NoDataChange)?;
-    let mut later = record.items.iter().filter(|one| one.number > to);
+    let mut later = record.items.iter().filter(|release| release.number > to);
     let source = match before {
         Some(before) => find(before).ok_or(Refusal::NoRestorePoint(before))?,
         None => {
             // After an attempt that was taken back, the good release has gone on writing, possibly for days.
-            let is_settled = |one: &&Release| {
-                number.is_none() && one.outcome == Outcome::TakenBack && Some(one.number) < last
+            let is_settled = |release: &&Release| {
+                number.is_none()
+                    && release.outcome == Outcome::TakenBack
+                    && Some(release.number) < last
             };
-            let mut unsettled = later.clone().filter(|one| !is_settled(one));
-            let first = unsettled.find(|one| has_changed_data(points, one));
+            let mut unsettled = later.clone().filter(|release| !is_settled(release));
+            let first = unsettled.find(|release| has_changed_data(points, release));
             first.or_else(|| later.rfind(is_touched)).ok_or(Refusal::NoDataChange)?
         }
     };
@@ -116,7 +120,7 @@ fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
     for (_, workload) in basis.live.iter().filter(|(key, _)| is_workload(key)) {
         let data = Template::of(workload).data().into_values();
         others.extend(
-            data.filter(|one| !matches!(one, Data::Claim(_))).map(|one| format!("the {one}")),
+            data.filter(|data| !matches!(data, Data::Claim(_))).map(|data| format!("the {data}")),
         );
     }
     others.sort();
@@ -157,7 +161,7 @@ impl Project {
         let choice = choose(&basis.record, &points, number, before)?;
         let mut code = Box::pin(self.plan_code(&basis, Goal::Number(choice.to))).await?;
         let now = Clock::read(&self.client).await?.now();
-        match points.iter().find(|one| one.before == choice.point) {
+        match points.iter().find(|point| point.before == choice.point) {
             Some(point) if !choice.is_restored => {
                 code.plan.notes.extend(describe(&basis, point, now))
             }
@@ -199,7 +203,7 @@ impl Project {
             Err(error) => Err(unchanged(error)),
         };
         let own = attempt.release.number;
-        let message = result.as_ref().err().map(|one| one.error.to_string());
+        let message = result.as_ref().err().map(|failure| failure.error.to_string());
         attempt.end(&message.unwrap_or_default()).await;
         result?;
         Ok(format!(
@@ -239,9 +243,9 @@ impl Attempt {
         let project = self.project();
         let Project { client, observer, .. } = project;
         let live = &self.basis().live;
-        let leaving: Vec<_> = live.iter().filter(|one| target.deletes(one)).collect();
+        let leaving: Vec<_> = live.iter().filter(|stored| target.deletes(stored)).collect();
         delete::all(client, &leaving, Instant::now() + timeout, observer).await?;
-        for wanted in target.objects().filter(|one| one.key.kind != Kind::Pod) {
+        for wanted in target.objects().filter(|desired| desired.key.kind != Kind::Pod) {
             let written = with_retries(|| wanted.write(client, Reach::Store)).await;
             written.map_err(|error| Error::writing(&wanted.key, error))?;
         }
@@ -266,7 +270,7 @@ mod tests {
         let mut record = Record::default();
         let mut points = Vec::new();
         for (word, number) in words.split(' ').zip(1..) {
-            let mut digits = word.chars().filter_map(|one| one.to_digit(10));
+            let mut digits = word.chars().filter_map(|character| character.to_digit(10));
             let migration =
                 Migration { succeeded: Some(word.contains('m')), ..Migration::default() };
             let release = Release {
@@ -319,7 +323,7 @@ mod tests {
         for (name, words, number, expected) in cases {
             let (record, points) = history(words);
             let chosen = choose(&record, &points, number, None);
-            let chosen = chosen.map(|one| (one.to, one.point.number, one.is_restored));
+            let chosen = chosen.map(|choice| (choice.to, choice.point.number, choice.is_restored));
             assert_eq!(chosen, expected, "{name}");
         }
     }

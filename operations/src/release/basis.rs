@@ -59,7 +59,7 @@ impl Basis {
     #[must_use]
     pub fn inherited(&self) -> Option<&Release> {
         let mut attempts = self.record.attempts();
-        let first = || attempts.find(|one| !one.left.is_empty());
+        let first = || attempts.find(|release| !release.left.is_empty());
         self.record.current().or_else(first)
     }
 
@@ -82,18 +82,18 @@ impl Basis {
     }
 
     pub(super) fn has_leftovers(&self) -> bool {
-        self.record.attempts().any(|one| !one.left.is_empty())
+        self.record.attempts().any(|release| !release.left.is_empty())
     }
 
     /// Whether an unfinished attempt has left this object changed.
     pub(super) fn is_left(&self, key: &Key) -> bool {
         let id = id(key);
         let mut attempts = self.record.attempts();
-        attempts.any(|one| one.left.contains_key(&id))
+        attempts.any(|release| release.left.contains_key(&id))
     }
 
     pub(super) fn next_number(&self) -> u32 {
-        let numbers = self.record.items.iter().map(|one| one.number);
+        let numbers = self.record.items.iter().map(|release| release.number);
         numbers.max().unwrap_or(0).saturating_add(1)
     }
 
@@ -112,7 +112,7 @@ impl Basis {
                 let copied = live.map(|object| copy(key.kind, object));
                 mark(live) == *written
                     && copied.as_ref() != self.snapshot.objects.get(id)
-                    && live.map_or(!is_down, |one| Pod::of(one).status().phase() != "Failed")
+                    && live.map_or(!is_down, |pod| Pod::of(pod).status().phase() != "Failed")
                     && seen.insert(id.clone())
             });
         }
@@ -159,8 +159,8 @@ impl Basis {
         }
         self.snapshot = found;
         // What the attempts have left is not part of it, so they must stay the latest entries.
-        let is_settled = |one: &Release| one.left.is_empty();
-        let at = self.record.items.iter().take_while(|one| is_settled(one));
+        let is_settled = |release: &Release| release.left.is_empty();
+        let at = self.record.items.iter().take_while(|release| is_settled(release));
         self.record.items.insert(at.count(), release);
         true
     }
@@ -168,7 +168,7 @@ impl Basis {
     /// Whether the current release was made in this namespace, and not in the original of a clone.
     fn has_own_release(&self) -> bool {
         let current = self.record.current();
-        current.is_some_and(|one| one.namespace == self.namespace)
+        current.is_some_and(|release| release.namespace == self.namespace)
     }
 
     /// The stored objects, with the current release's in place of those that attempts have left.
@@ -186,7 +186,7 @@ impl Basis {
         };
         found.objects.retain(|id, _| snapshot::key(&self.namespace, id).is_some_and(may_lack));
         let others = self.live.iter().filter(|(key, _)| !self.is_left(key));
-        others.for_each(|one| found.add(one));
+        others.for_each(|stored| found.add(stored));
         found.drop_unused();
         found
     }
@@ -194,7 +194,7 @@ impl Basis {
     /// The current release's images, and those of the workloads that someone else has written.
     pub(super) fn images(&self) -> BTreeMap<String, Image> {
         let current = self.record.current();
-        let mut images = current.map(|one| one.images.clone()).unwrap_or_default();
+        let mut images = current.map(|release| release.images.clone()).unwrap_or_default();
         for (key, object) in &self.live {
             if is_workload(key)
                 && !self.is_left(key)

@@ -12,7 +12,7 @@ use super::view::{Template, claim};
 pub(super) fn keep_mounted(wanted: &mut Value, running: &Value, live: &[Stored]) {
     let is_carried = |volume: &Volume| {
         let found = claim(live, volume.persistent_volume_claim().claim_name());
-        found.is_some_and(|one| has_files(one) && !annotation(one, CARRIED_FROM).is_empty())
+        found.is_some_and(|claim| has_files(claim) && !annotation(claim, CARRIED_FROM).is_empty())
     };
     let template = Template::of(wanted);
     let mut carried = Template::of(running).anonymous();

@@ -26,7 +26,7 @@ impl Basis {
     /// # Errors
     /// [`Refusal::OtherRepository`].
     pub fn check_source(&self, source: &Source) -> Result<(), Refusal> {
-        let running = self.record.current().map(|one| &one.source.repository);
+        let running = self.record.current().map(|release| &release.source.repository);
         let own = &source.repository;
         match running.filter(|running| !running.is_empty() && !own.is_empty() && *running != own) {
             Some(running) => {
@@ -43,7 +43,7 @@ impl Basis {
     pub fn check_data(&self, target: &Target) -> Result<(), Refusal> {
         for service in &target.services {
             let recorded = self.object(Kind::Deployment, &service.name);
-            let running = service.workload().and_then(|one| find(&self.live, &one.key));
+            let running = service.workload().and_then(|desired| find(&self.live, &desired.key));
             let before = running.or(recorded).unwrap_or(&Value::Null);
             let mut wanted = service.template().data();
             for (mount, before) in Template::of(before).data() {
@@ -71,11 +71,13 @@ pub(super) fn stops_for_good(plan: &Plan, services: &[&Service]) -> Option<Refus
     services.iter().find_map(|service| {
         let workload = (&service.workload()?.key).into();
         let mut counts = plan.availability.iter();
-        counts.find(|one| one.workload == workload && one.before > 0 && one.after == 0)?;
-        let pending = plan.pending.iter().find(|one| one.workload == workload);
-        let blocked = plan.blocked.iter().find(|one| one.object == workload);
-        let reason = pending.map(|one| &one.reason);
-        let reason = reason.or(blocked.map(|one| &one.message))?;
+        counts.find(|availability| {
+            availability.workload == workload && availability.before > 0 && availability.after == 0
+        })?;
+        let pending = plan.pending.iter().find(|row| row.workload == workload);
+        let blocked = plan.blocked.iter().find(|remark| remark.object == workload);
+        let reason = pending.map(|row| &row.reason);
+        let reason = reason.or(blocked.map(|remark| &remark.message))?;
         Some(Refusal::CannotStart {
             service: service.name.clone(),
             reason: reason.trim_end_matches('.').to_owned(),
@@ -87,7 +89,7 @@ pub(super) fn stops_for_good(plan: &Plan, services: &[&Service]) -> Option<Refus
 pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> {
     services.iter().find_map(|service| {
         let workload = (&service.workload()?.key).into();
-        let taken = plan.ports_taken.iter().find(|one| one.object == workload)?;
+        let taken = plan.ports_taken.iter().find(|remark| remark.object == workload)?;
         Some(Refusal::PortTaken { service: service.name.clone(), reason: taken.message.clone() })
     })
 }
@@ -155,9 +157,9 @@ impl Project {
             running.any(|key| key.kind == Kind::Deployment && *key.name == *service.name)
                 && !service.starts_first()
         };
-        let starting = target.services.iter().filter(|one| one.starts_pods(&basis.live));
+        let starting = target.services.iter().filter(|service| service.starts_pods(&basis.live));
         let stopping: Vec<_> = starting.clone().filter(stops_first).collect();
-        let publishing: Vec<_> = starting.filter(|one| one.publishes_a_port()).collect();
+        let publishing: Vec<_> = starting.filter(|service| service.publishes_a_port()).collect();
         if stopping.is_empty() && publishing.is_empty() {
             return Ok(());
         }
@@ -165,7 +167,7 @@ impl Project {
             Ok(plan) if plan.settled => {
                 let refusal =
                     lacks_port(&plan, &publishing).or_else(|| stops_for_good(&plan, &stopping));
-                return refusal.map_or(Ok(()), |one| Err(one.into()));
+                return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
             }
             Ok(_) => "the forecast did not finish".to_owned(),
             Err(error) => error.to_string(),

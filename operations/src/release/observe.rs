@@ -86,7 +86,7 @@ impl Observed {
 
     /// A service's Deployment or pod.
     pub(super) fn workload(&self, service: &str) -> Option<(Kind, &Value)> {
-        let deployments = self.deployments.iter().map(|one| (Kind::Deployment, one));
+        let deployments = self.deployments.iter().map(|deployment| (Kind::Deployment, deployment));
         let mut all = deployments.chain(self.pods.iter().map(|pod| (Kind::Pod, &pod.0)));
         all.find(|(_, object)| skiff_api::json::name(object) == service)
     }
@@ -106,7 +106,7 @@ impl Observed {
 
     /// The name of one of a service's ready pods.
     pub(super) fn ready_pod<'a>(&'a self, service: &'a str) -> Option<&'a str> {
-        let is_ready = |pod: &&Pod| container(pod).is_some_and(|one| one.ready());
+        let is_ready = |pod: &&Pod| container(pod).is_some_and(|status| status.ready());
         let pod = self.all_pods(service).find(is_ready)?;
         Some(pod.metadata().name())
     }
@@ -141,11 +141,11 @@ impl Observed {
             has_started: pods
                 .iter()
                 .any(|pod| pod.status().phase() == "Running" || pod.has_ended()),
-            is_serving: containers.iter().any(|one| one.ready()),
-            restarts: containers.iter().map(|one| one.restart_count()).sum(),
-            keeps_exiting: containers
-                .iter()
-                .any(|one| one.restart_count() >= RESTARTS_MAX && !one.state().has_running()),
+            is_serving: containers.iter().any(|status| status.ready()),
+            restarts: containers.iter().map(|status| status.restart_count()).sum(),
+            keeps_exiting: containers.iter().any(|status| {
+                status.restart_count() >= RESTARTS_MAX && !status.state().has_running()
+            }),
             answer: answers.min_by_key(|answer| (answer.has_passed, answer.grade)),
         }
     }
@@ -185,7 +185,8 @@ impl Observed {
 
     /// The pod of a service's newest version that has restarted most often, or else one that is not ready.
     pub(super) fn worst_pod<'a>(&'a self, service: &'a str) -> Option<&'a Pod> {
-        let trouble = |pod: &&Pod| container(pod).map(|one| (one.restart_count(), !one.ready()));
+        let trouble =
+            |pod: &&Pod| container(pod).map(|status| (status.restart_count(), !status.ready()));
         self.pods(service).into_iter().max_by_key(trouble)
     }
 
@@ -249,7 +250,7 @@ impl Project {
     pub(super) async fn route_problem(&self, ingress: &Key) -> Option<Problem> {
         let problems = blocking::all(&self.client, ingress).await;
         problems.into_iter().find(|problem| {
-            let is_of_pod = problem.chain.iter().any(|one| one.kind == "Pod");
+            let is_of_pod = problem.chain.iter().any(|reference| reference.kind == "Pod");
             problem.is_alarming() && (problem.cause == Cause::RouteFailing || is_of_pod)
         })
     }
@@ -267,11 +268,13 @@ impl Project {
         };
         if let Some(found) = &mut explanation {
             // Its advice is to wait, which the command has done.
-            found.problems.retain(|one| one.cause != Cause::Starting && is_relevant(one));
+            found
+                .problems
+                .retain(|problem| problem.cause != Cause::Starting && is_relevant(problem));
         }
         let explanation = explanation.filter(|found| !found.problems.is_empty());
         let problem = explanation.as_ref().and_then(|found| found.problems.first());
-        let output = match pod.filter(|_| problem.is_none_or(|one| one.log.is_empty())) {
+        let output = match pod.filter(|_| problem.is_none_or(|problem| problem.log.is_empty())) {
             Some(pod) => {
                 let name = pod.metadata().name().to_owned();
                 let log = self.log(&name, last_exit(pod).is_some()).await;

@@ -10,10 +10,10 @@ pub(super) fn dependencies(
     services: &[Service],
     replaced: &BTreeSet<String>,
 ) -> Vec<Vec<Dependency>> {
-    let is_front = |one: &&Service| {
-        replaced.contains(&one.name) && one.starts_first() && one.ingress().is_some()
+    let is_front = |service: &&Service| {
+        replaced.contains(&service.name) && service.starts_first() && service.ingress().is_some()
     };
-    let once: Vec<_> = services.iter().filter(|one| one.role != Role::Lasting).collect();
+    let once: Vec<_> = services.iter().filter(|service| service.role != Role::Lasting).collect();
     let fronts: Vec<_> = services.iter().filter(is_front).collect();
     // No service waits for one that needs it, so the additions make no cycle.
     let before_once = needed_by(services, &once);
@@ -23,7 +23,7 @@ pub(super) fn dependencies(
         let name = service.name.as_str();
         // A scheduled service gets its new version last, so that it never runs one that is taken back.
         if service.is_scheduled() {
-            let others = services.iter().filter(|one| !one.is_scheduled());
+            let others = services.iter().filter(|service| !service.is_scheduled());
             after.extend(others.map(|other| on(other, Until::Ready)));
             return after;
         }
@@ -31,8 +31,8 @@ pub(super) fn dependencies(
             return after;
         }
         let is_optional = |other: &Service| {
-            let mut named = services.iter().flat_map(|one| &one.after);
-            !named.any(|one| one.name == other.name && one.is_required)
+            let mut named = services.iter().flat_map(|service| &service.after);
+            !named.any(|dependency| dependency.name == other.name && dependency.is_required)
         };
         let required = once.iter().filter(|other| !is_optional(other));
         after.extend(required.map(|other| on(other, Until::Done)));
@@ -53,10 +53,10 @@ fn on(service: &Service, until: Until) -> Dependency {
 
 /// The given services, and all that they depend on.
 pub(super) fn needed_by<'a>(services: &'a [Service], given: &[&'a Service]) -> BTreeSet<&'a str> {
-    let mut needed: BTreeSet<_> = given.iter().map(|one| one.name.as_str()).collect();
+    let mut needed: BTreeSet<_> = given.iter().map(|service| service.name.as_str()).collect();
     for service in services.iter().rev() {
         if needed.contains(service.name.as_str()) {
-            needed.extend(service.after.iter().map(|one| one.name.as_str()));
+            needed.extend(service.after.iter().map(|dependency| dependency.name.as_str()));
         }
     }
     needed

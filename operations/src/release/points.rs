@@ -74,7 +74,8 @@ impl Basis {
 
     /// Whether a target runs a one-time step.
     pub(super) fn migrates(&self, target: &Target) -> bool {
-        let runs = |one: &Service| one.role != Role::Lasting && one.starts_pods(&self.live);
+        let runs =
+            |service: &Service| service.role != Role::Lasting && service.starts_pods(&self.live);
         target.services.iter().any(runs)
     }
 }

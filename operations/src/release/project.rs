@@ -67,7 +67,7 @@ impl Project {
                 }
                 found => found?,
             };
-            all.extend(found.into_iter().map(|one| (json::key(kind, &one), one)));
+            all.extend(found.into_iter().map(|object| (json::key(kind, &object), object)));
         }
         Ok(all)
     }

@@ -54,23 +54,25 @@ impl Parts {
         changes: impl Fn(&Service) -> bool,
     ) -> Self {
         let mut parts = Self::default();
-        let once: Vec<_> = target.services.iter().filter(|one| one.role != Role::Lasting).collect();
+        let once: Vec<_> =
+            target.services.iter().filter(|service| service.role != Role::Lasting).collect();
         let early = super::order::needed_by(&target.services, &once);
-        for service in target.services.iter().filter(|one| !one.is_scheduled()) {
-            let pod = service.workload().map(|one| view::pod(&one.value));
+        for service in target.services.iter().filter(|service| !service.is_scheduled()) {
+            let pod = service.workload().map(|desired| view::pod(&desired.value));
             if let Some(cause) = pod.and_then(|pod| shared(Pod::of(pod).spec())) {
                 parts.omitted.insert(service.name.clone(), cause.to_string());
                 continue;
             }
             let is_cloned = service
                 .workload()
-                .is_some_and(|one| existing.iter().any(|key| key.name == one.key.name));
+                .is_some_and(|desired| existing.iter().any(|key| key.name == desired.key.name));
             if is_cloned && service.role == Role::Lasting && !changes(service) {
                 continue;
             }
-            let objects = service.objects.iter().filter(|one| one.key.kind != Kind::Ingress);
+            let objects =
+                service.objects.iter().filter(|desired| desired.key.kind != Kind::Ingress);
             let copy = Service {
-                objects: objects.map(|one| adapted(one, clone)).collect(),
+                objects: objects.map(|desired| adapted(desired, clone)).collect(),
                 ..service.clone()
             };
             if early.contains(service.name.as_str()) {
@@ -79,14 +81,15 @@ impl Parts {
                 parts.code.services.push(copy)
             }
         }
-        let shared = target.shared.iter().map(|one| adapted(one, clone));
+        let shared = target.shared.iter().map(|desired| adapted(desired, clone));
         // A claim of the clone has another class than its original.
-        let is_written = |one: &Desired| {
-            one.key.kind != Kind::PersistentVolumeClaim || !existing.contains(&one.key)
+        let is_written = |desired: &Desired| {
+            desired.key.kind != Kind::PersistentVolumeClaim || !existing.contains(&desired.key)
         };
         parts.migrations.shared = shared.filter(is_written).collect();
         for part in [&mut parts.migrations, &mut parts.code] {
-            let names: BTreeSet<_> = part.services.iter().map(|one| one.name.clone()).collect();
+            let names: BTreeSet<_> =
+                part.services.iter().map(|service| service.name.clone()).collect();
             for service in &mut part.services {
                 service.after.retain(|other| names.contains(&other.name));
             }
@@ -164,7 +167,8 @@ impl Attempt {
     ) -> Result<(), Error> {
         let live = &self.basis().live;
         let existing: Vec<_> = clone.objects().await?.into_iter().map(|(key, _)| key).collect();
-        let parts = Parts::of(target, &clone.namespace, &existing, |one| one.starts_pods(live));
+        let parts =
+            Parts::of(target, &clone.namespace, &existing, |service| service.starts_pods(live));
         for (service, cause) in &parts.omitted {
             clone.tell(Progress::Warning(format!("{service} is not rehearsed, because {cause}")));
         }
@@ -173,11 +177,13 @@ impl Attempt {
         let started = ready::until(&clone.client, &old, options.timeout, &clone.observer).await;
         started.map_err(not_rehearsed)?;
         let mut checks = BTreeMap::new();
-        for service in target.services.iter().filter(|one| !parts.omitted.contains_key(&one.name)) {
+        for service in
+            target.services.iter().filter(|service| !parts.omitted.contains_key(&service.name))
+        {
             let Some(mut check) = service.first_answer(live, Grade::NoAnswer) else {
                 continue;
             };
-            if service.workload().is_some_and(|one| find(live, &one.key).is_some()) {
+            if service.workload().is_some_and(|desired| find(live, &desired.key).is_some()) {
                 check.former = clone.best_answer(service, &check, Grade::Answered).await?;
                 if check.former < Grade::Answered {
                     clone.tell(Progress::Warning(format!(
@@ -216,7 +222,8 @@ impl Trial<'_> {
         let began = Instant::now();
         self.write(&parts.migrations).await?;
         let migrations = self.attempt.release.migrations.iter();
-        let names = migrations.map(|one| one.name.clone()).collect::<Vec<_>>().join(", ");
+        let names =
+            migrations.map(|migration| migration.name.clone()).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {
             let seconds = began.elapsed().as_secs_f32();
             self.tell(format!("{names} has succeeded on production's data, in {seconds:.1}s."));
@@ -253,8 +260,9 @@ impl Trial<'_> {
         let Project { client, observer, .. } = self.clone;
         let deadline = Some(Instant::now() + self.options.timeout);
         let observed = Observed::read(self.clone, &parts.code.services).await?;
-        let is_controlled =
-            |one: &&Service| one.workload().is_some_and(|own| own.key.kind == Kind::Deployment);
+        let is_controlled = |service: &&Service| {
+            service.workload().is_some_and(|own| own.key.kind == Kind::Deployment)
+        };
         let mut pods = Vec::new();
         for service in parts.code.services.iter().filter(is_controlled) {
             pods.extend(observed.all_pods(&service.name));

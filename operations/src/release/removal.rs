@@ -58,9 +58,10 @@ impl Project {
             claims.iter().map(|name| format!("{}/{name}", self.namespace)).collect();
         self.on_server::<()>(&ReleaseData::Purge).await?;
         let found = catalog::read(client, Some(&self.namespace)).await?;
-        let is_copy = |one: &&PersistentVolume| names.contains(annotation(one, volume::COPY_OF));
+        let is_copy =
+            |volume: &&PersistentVolume| names.contains(annotation(volume, volume::COPY_OF));
         let copies: Vec<_> =
-            found.volumes.iter().filter(is_copy).map(|one| json::name(one)).collect();
+            found.volumes.iter().filter(is_copy).map(|volume| json::name(volume)).collect();
         for copy in &copies {
             match recover::purge(&self.session(), copy).await {
                 // That of a restore point may be gone by now.

@@ -55,7 +55,7 @@ impl Project {
         if let Return::To(number) = rollback.to {
             rollback.plan.notes.extend(lasting_migrations(&basis, number));
             let is_later_with_data =
-                |one: &Release| one.number > number && one.data_before.is_some();
+                |release: &Release| release.number > number && release.data_before.is_some();
             if basis.record.current().is_some_and(is_later_with_data) {
                 let note = "The data stays as the last rollback has restored it; --with-data returns it too.";
                 rollback.plan.notes.push(note.to_owned());
@@ -69,7 +69,7 @@ impl Project {
         let target = match to {
             Return::To(number) => self.restoration(basis, number).await?.1,
             Return::Removal => {
-                let leaving = basis.live.iter().filter(|one| !is_data(one));
+                let leaving = basis.live.iter().filter(|stored| !is_data(stored));
                 Target {
                     leaving: leaving.map(|(key, _)| key.clone()).collect(),
                     ..Target::default()
@@ -82,7 +82,7 @@ impl Project {
     }
 
     async fn restoration(&self, basis: &Basis, number: u32) -> Result<(Release, Target), Error> {
-        let release = basis.record.good().find(|one| one.number == number);
+        let release = basis.record.good().find(|release| release.number == number);
         let release = release.ok_or(Refusal::NoSuchRelease(number))?;
         let snapshot = if basis.record.current() == Some(release) {
             basis.snapshot.clone()
@@ -147,7 +147,7 @@ impl Project {
             Err(error) => Err(unchanged(error)),
         };
         let own = attempt.release.number;
-        let message = result.as_ref().err().map(|one| one.error.to_string());
+        let message = result.as_ref().err().map(|failure| failure.error.to_string());
         attempt.end(&message.unwrap_or_default()).await;
         result.map(|_| own)
     }
@@ -223,14 +223,16 @@ pub(super) async fn prepare(
 /// A note about the one-time steps since a release.
 fn lasting_migrations(basis: &Basis, number: u32) -> Option<String> {
     let mut newest_first = basis.record.items.iter().rev();
-    let is_restored = |one: &&Release| one.data_before.is_some() && one.returns_to <= Some(number);
-    let restored = newest_first.find(is_restored).filter(|one| one.outcome == Outcome::Succeeded);
-    let since = restored.map_or(number, |one| one.number.max(number));
-    let later = basis.record.items.iter().filter(|one| one.number > since);
+    let is_restored =
+        |release: &&Release| release.data_before.is_some() && release.returns_to <= Some(number);
+    let restored =
+        newest_first.find(is_restored).filter(|release| release.outcome == Outcome::Succeeded);
+    let since = restored.map_or(number, |release| release.number.max(number));
+    let later = basis.record.items.iter().filter(|release| release.number > since);
     let applied = later.flat_map(|release| {
         let all = release.migrations.iter();
-        let applied = all.filter(|one| one.succeeded != Some(false));
-        applied.map(|one| format!("{} in release {}", one.name, release.number))
+        let applied = all.filter(|migration| migration.succeeded != Some(false));
+        applied.map(|migration| format!("{} in release {}", migration.name, release.number))
     });
     let applied = applied.into_iter().collect::<Vec<_>>().join(", ");
     (!applied.is_empty()).then(|| format!("The data keeps the changes of {applied}."))

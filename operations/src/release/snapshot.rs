@@ -56,7 +56,7 @@ impl Snapshot {
     /// The stored objects as they are.
     pub(super) fn of(live: &[Stored]) -> Self {
         let mut snapshot = Self::default();
-        live.iter().for_each(|one| snapshot.add(one));
+        live.iter().for_each(|stored| snapshot.add(stored));
         snapshot.drop_unused();
         snapshot
     }

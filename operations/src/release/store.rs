@@ -92,7 +92,7 @@ impl Project {
         let listed = self.client.list::<Value>(Kind::ConfigMap, None, &options);
         let records = listed.await.ok()?.items;
         let mut namespaces = records.iter().map(skiff_api::json::namespace);
-        namespaces.find(|one| *one != self.namespace).map(str::to_owned)
+        namespaces.find(|namespace| *namespace != self.namespace).map(str::to_owned)
     }
 
     async fn record(&self) -> Result<Record, Error> {
@@ -179,7 +179,7 @@ impl Project {
         let listed = self.client.list(Kind::Secret, Some(&self.namespace), &options);
         let secrets: Vec<Value> = listed.await?.items;
         for name in secrets.iter().map(|secret| secret.metadata().name().to_owned()) {
-            if record.items.iter().all(|one| !one.content.contains(&name)) {
+            if record.items.iter().all(|release| !release.content.contains(&name)) {
                 let key = self.key(Kind::Secret, &name);
                 self.client.delete(&key, &DeleteOptions::default()).await?;
             }
@@ -191,7 +191,7 @@ impl Project {
 fn standing_by_images(record: &Record, deployments: &[Value]) -> Standing {
     let is_released = |deployment: &Value| {
         let name = deployment.metadata().name().to_owned();
-        let image = record.current().and_then(|one| one.images.get(&name));
+        let image = record.current().and_then(|release| release.images.get(&name));
         image == Some(&Template::of(deployment).image())
     };
     match deployments {

@@ -99,12 +99,12 @@ impl<'a> Switch<'a> {
         switch.judge.is_patient = options.is_patient;
         for service in &target.services {
             let workload = service.workload().filter(|_| !service.is_scheduled());
-            let is_left = workload.is_some_and(|one| basis.is_left(&one.key));
+            let is_left = workload.is_some_and(|desired| basis.is_left(&desired.key));
             if service.role == Role::Lasting && (is_left || service.starts_pods(&basis.live)) {
                 switch.note_change(service, attempt.now()).await;
             }
         }
-        let names = target.services.iter().map(|one| one.name.as_str());
+        let names = target.services.iter().map(|service| service.name.as_str());
         let waits = order::dependencies(&target.services, &switch.judge.replaced);
         switch.pending = names.zip(waits).collect();
         Ok(switch)
@@ -143,7 +143,7 @@ impl<'a> Switch<'a> {
     }
 
     async fn has_working_route(&self, service: &Service) -> bool {
-        let ingress = service.ingress().map(|one| &one.key);
+        let ingress = service.ingress().map(|desired| &desired.key);
         match ingress.filter(|key| super::find(&self.live, key).is_some()) {
             Some(key) if self.options.checks_answers => {
                 self.project.route_problem(key).await.is_none()
@@ -219,8 +219,8 @@ impl<'a> Switch<'a> {
     /// Waits until the new claims have their volumes on the chosen node. Before that, a pod could take one elsewhere.
     async fn until_bound(&self) -> Result<(), Error> {
         let deadline = self.deadline().min(Instant::now() + BINDING_WAIT);
-        let is_placed = |one: &&Desired| {
-            let annotations = one.value.metadata().annotations();
+        let is_placed = |desired: &&Desired| {
+            let annotations = desired.value.metadata().annotations();
             annotations.has(SELECTED_NODE)
         };
         for claim in self.target.shared.iter().filter(is_placed) {
@@ -263,15 +263,15 @@ impl<'a> Switch<'a> {
         }
         let services = &self.target.services;
         let has_started = |name: &str| {
-            let service = services.iter().find(|one| one.name == name);
+            let service = services.iter().find(|service| service.name == name);
             service.is_some_and(|service| self.observed.see(service).has_started)
         };
-        let is_met = |one: &Dependency| match self.verdicts.get(one.name.as_str()) {
+        let is_met = |dependency: &Dependency| match self.verdicts.get(dependency.name.as_str()) {
             None => false,
-            Some(_) if one.until == Until::Started && has_started(&one.name) => true,
+            Some(_) if dependency.until == Until::Started && has_started(&dependency.name) => true,
             Some(Verdict::Ready) => true,
             Some(Verdict::Waiting(_)) => false,
-            Some(Verdict::Failed(_)) => !one.is_required,
+            Some(Verdict::Failed(_)) => !dependency.is_required,
         };
         let is_free = |service: &&Service| {
             let after = self.pending.get(service.name.as_str());
@@ -295,7 +295,7 @@ impl<'a> Switch<'a> {
         let displaced = self
             .live
             .iter()
-            .filter(|one| service.displaces(one) && !self.target.leaving.contains(&one.0));
+            .filter(|stored| service.displaces(stored) && !self.target.leaving.contains(&stored.0));
         self.delete(displaced.collect()).await?;
         let check = self.checks.get(name);
         let is_rerouted = self.judge.replaced.contains(name) && service.drops_a_host(&self.live);
@@ -323,9 +323,9 @@ impl<'a> Switch<'a> {
     async fn run_again(&self, service: &Service) -> Result<(), Error> {
         let workload = service.workload();
         let is_unchanged = !service.starts_pods(&self.live);
-        if workload
-            .is_some_and(|one| one.key.kind == Kind::Deployment && one.form == Form::Generated)
-            && is_unchanged
+        if workload.is_some_and(|desired| {
+            desired.key.kind == Kind::Deployment && desired.form == Form::Generated
+        }) && is_unchanged
         {
             for pod in self.observed.succeeded_pods(&service.name) {
                 self.project.delete_pod(pod).await?;
@@ -407,23 +407,24 @@ impl<'a> Switch<'a> {
     /// The services whose new version has run.
     pub(super) fn started(&self) -> BTreeSet<String> {
         let written = self.target.services.iter();
-        let written = written.filter(|one| !self.pending.contains_key(one.name.as_str()));
-        let started = written.filter(|one| self.observed.see(one).has_started);
-        started.map(|one| one.name.clone()).collect()
+        let written = written.filter(|service| !self.pending.contains_key(service.name.as_str()));
+        let started = written.filter(|service| self.observed.see(service).has_started);
+        started.map(|service| service.name.clone()).collect()
     }
 
     /// Whether visitors have reached the new version, and still can at each of its host names. In a project without
     /// those, its published ports count.
     pub(super) fn serves_visitors(&self) -> bool {
         let services = &self.target.services;
-        let has_host_names = services.iter().any(|one| one.ingress().is_some());
-        let is_public = |one: &&Service| {
-            if has_host_names { one.ingress().is_some() } else { one.publishes_a_port() }
+        let has_host_names = services.iter().any(|service| service.ingress().is_some());
+        let is_public = |service: &&Service| {
+            if has_host_names { service.ingress().is_some() } else { service.publishes_a_port() }
         };
-        let is_changed = |one: &&Service| self.judge.changed.contains_key(&one.name);
+        let is_changed = |service: &&Service| self.judge.changed.contains_key(&service.name);
         let routed: Vec<_> = services.iter().filter(is_public).filter(is_changed).collect();
-        let serves =
-            |one: &&Service| self.judge.has_served(&one.name) && self.observed.see(one).is_serving;
+        let serves = |service: &&Service| {
+            self.judge.has_served(&service.name) && self.observed.see(service).is_serving
+        };
         !routed.is_empty() && routed.iter().all(serves)
     }
 

@@ -90,30 +90,30 @@ impl Service {
 
     pub(super) fn template(&self) -> Template {
         let workload = self.workload();
-        workload.map_or_else(Template::default, |one| Template::of(&one.value))
+        workload.map_or_else(Template::default, |desired| Template::of(&desired.value))
     }
 
     pub(super) fn starts_first(&self) -> bool {
         let workload = self.workload();
-        workload.is_some_and(|one| view::starts_first(&one.value))
+        workload.is_some_and(|desired| view::starts_first(&desired.value))
     }
 
     pub(super) fn is_scheduled(&self) -> bool {
-        self.workload().is_some_and(|one| one.key.kind == Kind::CronJob)
+        self.workload().is_some_and(|desired| desired.key.kind == Kind::CronJob)
     }
 
     pub(super) fn ingresses(&self) -> impl Iterator<Item = &Desired> {
-        self.objects.iter().filter(|one| one.key.kind == Kind::Ingress)
+        self.objects.iter().filter(|desired| desired.key.kind == Kind::Ingress)
     }
 
     /// The Ingress that leads to its pods. Another one may redirect to that.
     pub(super) fn ingress(&self) -> Option<&Desired> {
-        self.ingresses().find(|one| *one.key.name == *self.name)
+        self.ingresses().find(|desired| *desired.key.name == *self.name)
     }
 
     /// The patch that starts it, if it is stopped and its file does not say how many pods it has.
     pub(super) fn start_patch(&self, live: &[Stored]) -> Option<Value> {
-        let wanted = self.workload().filter(|one| one.form == Form::Generated)?;
+        let wanted = self.workload().filter(|desired| desired.form == Form::Generated)?;
         let has_count = view::replicas(&wanted.value).is_some();
         view::start_patch(find(live, &wanted.key)?).filter(|_| !has_count)
     }
@@ -131,7 +131,7 @@ impl Service {
     /// Whether a stored object must be gone before the service is written: the service no longer has it, it cannot be
     /// updated, or it is being deleted.
     pub(super) fn displaces(&self, (key, object): &Stored) -> bool {
-        let Some(wanted) = self.objects.iter().find(|one| one.key == *key) else {
+        let Some(wanted) = self.objects.iter().find(|desired| desired.key == *key) else {
             return SERVICE_KINDS.contains(&key.kind)
                 && service_of(object).is_some_and(|name| name == self.name);
         };

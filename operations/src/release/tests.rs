@@ -92,7 +92,7 @@ impl World {
     fn write(&mut self, target: &Target, count: usize) {
         let live = &mut self.basis.live;
         live.retain(|(key, _)| !target.leaving.contains(key));
-        for wanted in target.services.iter().take(count).flat_map(|one| &one.objects) {
+        for wanted in target.services.iter().take(count).flat_map(|service| &service.objects) {
             let mut object = match wanted.form {
                 Form::Copy => wanted.value.clone(),
                 Form::Manifest | Form::Generated => merge::to_create(&wanted.value),
@@ -135,7 +135,7 @@ impl World {
         let Return::To(number) = to else {
             return Ok(to);
         };
-        let earlier = self.basis.record.good().find(|one| one.number == number).unwrap();
+        let earlier = self.basis.record.good().find(|release| release.number == number).unwrap();
         let (_, snapshot) =
             self.snapshots.iter().find(|(content, _)| *content == earlier.content).unwrap();
         let restoration = Restoration {
@@ -146,7 +146,7 @@ impl World {
             kept: &BTreeSet::new(),
         };
         let target = restoration.target();
-        assert!(target.objects().all(|one| one.key.kind != Kind::Pod));
+        assert!(target.objects().all(|desired| desired.key.kind != Kind::Pod));
         let base = Release {
             action: Action::Rollback,
             returns_to: Some(number),
@@ -165,7 +165,8 @@ impl World {
     /// The images that an `up` without a build would use.
     fn kept_images(&mut self) -> Vec<String> {
         self.open();
-        let images = self.basis.record.current().into_iter().flat_map(|one| one.images.values());
+        let images =
+            self.basis.record.current().into_iter().flat_map(|release| release.images.values());
         images.map(|image| image.name.clone()).collect()
     }
 }
@@ -282,7 +283,8 @@ fn running_services_wait_for_the_migration_and_the_first_answer() {
     ];
     let replaced = ["db", "cache", "web", "worker"].map(str::to_owned).into();
     let waits = order::dependencies(&services, &replaced).into_iter();
-    let waits = waits.map(|all| all.into_iter().map(|one| one.name).collect::<Vec<_>>().join(" "));
+    let waits = waits
+        .map(|all| all.into_iter().map(|dependency| dependency.name).collect::<Vec<_>>().join(" "));
     assert_eq!(
         waits.into_iter().collect::<Vec<_>>(),
         ["", "db", "migrate", "cache migrate", "migrate", "migrate web", ""]

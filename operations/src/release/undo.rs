@@ -71,8 +71,9 @@ impl Undo {
         let Some((command, action)) = command.and_then(with_action) else {
             return Ok(Self::Journal);
         };
-        let written = command.objects.iter().filter(|one| one.kind == "ConfigMap");
-        let mut written = written.filter(|one| one.name == REFUSED || one.name.starts_with(PREFIX));
+        let written = command.objects.iter().filter(|reference| reference.kind == "ConfigMap");
+        let mut written = written
+            .filter(|reference| reference.name == REFUSED || reference.name.starts_with(PREFIX));
         let key = match written.next() {
             None => return Ok(Self::Journal),
             Some(object) if object.name == REFUSED => return Ok(Self::Refused),
@@ -82,7 +83,8 @@ impl Undo {
         let record = Record::read(&stored).unwrap_or_default();
         let number = number_of(&record, command.id).ok_or(Refusal::NoEarlierRelease)?;
         // An undo by the server may also have written the record.
-        if !record.items.iter().any(|one| one.number == number && one.action == action) {
+        if !record.items.iter().any(|release| release.number == number && release.action == action)
+        {
             return Ok(Self::Journal);
         }
         let name = stored.metadata().labels().get(LABEL).map(str::to_owned).unwrap_or_default();
@@ -117,16 +119,16 @@ async fn refused_command(
         return Ok(None);
     };
     let all: Commands = client.json(Request::get(protocol::JOURNAL_COMMANDS)).await?;
-    Ok(all.items.into_iter().find(|one| one.id == id))
+    Ok(all.items.into_iter().find(|command| command.id == id))
 }
 
 /// The number of the release that the command with this ID has made.
 pub(super) fn number_of(record: &Record, id: u64) -> Option<u32> {
-    let began = record.items.iter().filter(|one| one.revision <= id);
+    let began = record.items.iter().filter(|release| release.revision <= id);
     // The first command may have created the namespace before it took the lease.
-    let number = began.map(|one| one.number).max().unwrap_or(1);
-    let is_kept = |number| record.items.iter().any(|one| one.number == number);
-    let is_last = record.items.iter().all(|one| one.number <= number);
+    let number = began.map(|release| release.number).max().unwrap_or(1);
+    let is_kept = |number| record.items.iter().any(|release| release.number == number);
+    let is_last = record.items.iter().all(|release| release.number <= number);
     // If the next one is no longer kept, the command may have made that.
     (is_kept(number) && (is_last || is_kept(number + 1))).then_some(number)
 }

@@ -96,7 +96,7 @@ impl Agent {
         for (_, observed_pod) in
             self.observed_pods().iter().filter(|(uid, _)| due.contains_key(*uid))
         {
-            for container in observed_pod.all().filter(|one| is_running(one)) {
+            for container in observed_pod.all().filter(|container| is_running(container)) {
                 context
                     .log(format_args!("the watchdog of {} kills {}", self.name, observed_pod.pod));
                 self.runtime.exit(&container.id, KILLED, false);

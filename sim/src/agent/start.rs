@@ -146,7 +146,7 @@ impl Agent {
     }
 
     pub(super) fn is_stopping(&self) -> bool {
-        self.process.as_ref().is_some_and(|one| one.is_stopping)
+        self.process.as_ref().is_some_and(|process| process.is_stopping)
     }
 
     /// Kills the agent. Its containers keep running.

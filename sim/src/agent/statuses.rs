@@ -57,11 +57,12 @@ impl Statuses {
 
     /// Returns the next status patch to send, and marks it as in flight.
     pub(super) fn take(&mut self, now: Time) -> Option<(PodRef, Value)> {
-        if self.0.values().filter(|one| one.under_way).count() >= PARALLEL {
+        if self.0.values().filter(|entry| entry.under_way).count() >= PARALLEL {
             return None;
         }
-        let due =
-            |one: &&mut Entry| one.waiting.is_some() && !one.under_way && one.not_before <= now;
+        let due = |entry: &&mut Entry| {
+            entry.waiting.is_some() && !entry.under_way && entry.not_before <= now
+        };
         let entry = self.0.values_mut().find(due)?;
         let status = entry.waiting.take()?;
         let body = patch(&entry.pod.uid, &status);

@@ -11,7 +11,7 @@ pub const SENTENCE: &str = "no acknowledged write is lost or reordered";
 /// Checks that each acknowledged write is in the log, and that their revisions respect real-time order.
 pub(super) fn check(log: &Log, history: &[Operation]) -> CheckResult {
     let mut writes = Vec::new();
-    for operation in history.iter().filter(|one| one.act != KeyOperation::Read) {
+    for operation in history.iter().filter(|operation| operation.act != KeyOperation::Read) {
         let (Outcome::Ok { revision, .. }, Some(returned)) =
             (operation.outcome, operation.returned)
         else {

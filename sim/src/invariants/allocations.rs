@@ -17,10 +17,11 @@ pub(super) fn check(objects: &Objects, change: &Change) -> CheckResult {
         return Ok(());
     }
     let services: Vec<_> = objects.of_kind(Kind::Service).filter_map(Object::service).collect();
-    let addresses = services.iter().flat_map(|one| &one.cluster_ips).map(ToString::to_string);
-    let ports = services.iter().flat_map(|one| &one.node_ports).map(ToString::to_string);
+    let addresses =
+        services.iter().flat_map(|service| &service.cluster_ips).map(ToString::to_string);
+    let ports = services.iter().flat_map(|service| &service.node_ports).map(ToString::to_string);
     let mut seen = BTreeSet::new();
-    if let Some(twice) = addresses.chain(ports).find(|one| !seen.insert(one.clone())) {
+    if let Some(twice) = addresses.chain(ports).find(|address| !seen.insert(address.clone())) {
         return Err(format!(
             "{}: the cluster IP or node port {twice} is allocated twice",
             change.key()

@@ -30,12 +30,12 @@ impl Claims {
             return Ok(());
         }
         let own = object.meta().uid.as_str();
-        for (one, other) in [(own, named), (named, own)] {
+        for (entry, other) in [(own, named), (named, own)] {
             if let Some(first) =
-                self.0.insert(one.into(), other.into()).filter(|first| first != other)
+                self.0.insert(entry.into(), other.into()).filter(|first| first != other)
             {
                 return Err(format!(
-                    "{}: the claim or volume with UID {one} was bound to UID {first} and is now bound to UID {other}",
+                    "{}: the claim or volume with UID {entry} was bound to UID {first} and is now bound to UID {other}",
                     object.key()
                 ));
             }

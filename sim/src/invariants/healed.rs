@@ -90,7 +90,8 @@ fn servers_agree(servers: &[Option<ObservedServer>]) -> Result<&State, String> {
     if leaders != 1 {
         return Err(format!("there are {leaders} leaders"));
     }
-    let ends: BTreeSet<(u64, u64)> = all.iter().map(|one| (one.applied, one.last_index)).collect();
+    let ends: BTreeSet<(u64, u64)> =
+        all.iter().map(|server| (server.applied, server.last_index)).collect();
     match (ends.len(), all.first()) {
         (1, Some(first)) => Ok(&first.state),
         _ => Err(format!("the servers differ in their (applied, last) Raft log indexes: {ends:?}")),
@@ -210,13 +211,12 @@ fn runs_exactly(node: &ObservedNode, bound: Option<&BTreeSet<&str>>) -> CheckRes
     if let Some(missing) = bound.difference(&running).next() {
         return Err(format!("{name} does not run pod {missing}"));
     }
-    let twice = node.pods.iter().find(|(_, observed)| {
-        observed
-            .containers
-            .values()
-            .into_iter()
-            .any(|attempts| attempts.iter().filter(|one| is_running(one)).count() > 1)
-    });
+    let twice =
+        node.pods.iter().find(|(_, observed)| {
+            observed.containers.values().into_iter().any(|attempts| {
+                attempts.iter().filter(|container| is_running(container)).count() > 1
+            })
+        });
     match twice {
         Some((uid, _)) => Err(format!("{name} runs a container of pod {uid} twice")),
         None => Ok(()),

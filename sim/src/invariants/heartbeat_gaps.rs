@@ -63,10 +63,10 @@ impl HeartbeatGaps {
     /// Checks that a pod deletion was justified. `state` is the state after the whole command that contains the change.
     pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> CheckResult {
         match Deletion::of(change) {
-            Some(one) if one.reason == "DeletionByTaintManager" => {
-                self.check_eviction(one.pod, now)
+            Some(deletion) if deletion.reason == "DeletionByTaintManager" => {
+                self.check_eviction(deletion.pod, now)
             }
-            Some(one) if !one.is_voluntary() => check_replacement(state, one.pod),
+            Some(deletion) if !deletion.is_voluntary() => check_replacement(state, deletion.pod),
             _ => Ok(()),
         }
     }

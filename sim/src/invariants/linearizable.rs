@@ -36,15 +36,15 @@ fn describe_violation(key: &str, operations: &[Operation], stuck: usize) -> Stri
     );
     let first = stuck.saturating_sub(AROUND);
     let shown = operations.iter().enumerate().skip(first).take(2 * AROUND);
-    for (index, one) in shown {
+    for (index, operation) in shown {
         let mark = if index == stuck { '>' } else { ' ' };
-        let returned = one.returned.map_or_else(String::new, |at| at.to_string());
+        let returned = operation.returned.map_or_else(String::new, |at| at.to_string());
         text.push_str(&format!(
             "\n {mark} {} .. {returned} c{} {:?} -> {:?}",
-            one.invoked,
-            one.client + 1,
-            one.act,
-            one.outcome
+            operation.invoked,
+            operation.client + 1,
+            operation.act,
+            operation.outcome
         ));
     }
     text

@@ -42,7 +42,8 @@ impl Order {
         let revision =
             |pod: &Object| pod.meta().labels.get("controller-revision-hash").map(str::to_owned);
         let goes_first = |pod: &&Object| ordinal(pod) > own && revision(pod) == revision(object);
-        if Deletion::of(change).is_some_and(|one| one.reason.is_empty() && is_healthy(one.pod))
+        if Deletion::of(change)
+            .is_some_and(|deletion| deletion.reason.is_empty() && is_healthy(deletion.pod))
             && let Some(higher) = pods().find(goes_first)
         {
             return Err(format!("{key} was deleted before {}", higher.key()));

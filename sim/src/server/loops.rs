@@ -112,9 +112,12 @@ impl Loops {
             let idle = runner.under_way.is_none();
             runner.keys.next_due().filter(|_| idle)
         });
-        let waits =
-            self.scheduling.iter().map(|one| one.not_before).filter(|at| *at > Time::default());
-        let delay = self.scheduling.as_ref().and_then(|one| one.due);
+        let waits = self
+            .scheduling
+            .iter()
+            .map(|scheduling| scheduling.not_before)
+            .filter(|at| *at > Time::default());
+        let delay = self.scheduling.as_ref().and_then(|scheduling| scheduling.due);
         due.chain(waits).chain(delay).fold(self.resync_at, Time::min)
     }
 
@@ -142,7 +145,7 @@ impl Loops {
 
     fn schedule(&mut self, context: &mut Context, env: &LoopEnv<'_>) -> bool {
         let state = env.member.state();
-        let lost = |one: &Scheduling| !one.scheduler.is_live();
+        let lost = |scheduling: &Scheduling| !scheduling.scheduler.is_live();
         if self.scheduling.as_ref().is_none_or(lost) {
             self.scheduling = Scheduling::begin(env.hub, &state);
         }

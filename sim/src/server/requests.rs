@@ -130,12 +130,12 @@ impl PendingRequests {
 
     /// The client and id of each pending request.
     pub(super) fn waiting(&self) -> Vec<(Peer, u64)> {
-        let writes = self.writes.iter().map(|(id, one)| (one.from, *id));
-        let refusals = self.refusals.iter().map(|(id, one)| (one.from, *id));
-        let reads = self.reads.iter().map(|(id, one)| (one.from, *id));
+        let writes = self.writes.iter().map(|(id, write)| (write.from, *id));
+        let refusals = self.refusals.iter().map(|(id, rejection)| (rejection.from, *id));
+        let reads = self.reads.iter().map(|(id, read)| (read.from, *id));
         let forwarded = self.forwarded.iter().map(|(id, (from, _))| (*from, *id));
         let own = writes.chain(refusals).chain(reads);
-        let blocked = self.blocked.iter().map(|(from, one, _)| (*from, one.id));
+        let blocked = self.blocked.iter().map(|(from, request, _)| (*from, request.id));
         own.chain(blocked).chain(forwarded).collect()
     }
 
@@ -208,7 +208,7 @@ impl PendingRequests {
     /// Whether a write that allocates addresses or quota is in flight.
     fn is_locked(&self, context: &Context) -> bool {
         !context.has_mutation(Mutation::AllocateUnguarded)
-            && self.writes.values().any(|one| one.holds_lock)
+            && self.writes.values().any(|write| write.holds_lock)
     }
 
     fn poll_writes(&mut self, context: &mut Context, env: &RequestEnv<'_>) -> bool {

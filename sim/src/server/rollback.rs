@@ -23,7 +23,7 @@ impl Server {
     /// Takes a snapshot, unless the server's vote in this term may not be on its disk yet.
     pub(crate) fn take_snapshot(&mut self) {
         let status = self.member().map(|member| member.status());
-        self.snapshot = status.filter(|one| one.leader.is_some()).map(|status| Snapshot {
+        self.snapshot = status.filter(|status| status.leader.is_some()).map(|status| Snapshot {
             disk: self.disk.snapshot(),
             checkpoints: self.checkpoints.snapshot(),
             status,
@@ -39,9 +39,9 @@ impl Server {
         let is_same_group = [&snapshot.status, &own].into_iter().all(|status| {
             status.member == self.id && status.term == leader.term && status.voters == leader.voters
         });
-        let mut others = leader.followers.iter().filter(|one| one.member != self.id);
-        let is_held =
-            leader.applied >= own.last_index && others.all(|one| one.matched >= own.last_index);
+        let mut others = leader.followers.iter().filter(|follower| follower.member != self.id);
+        let is_held = leader.applied >= own.last_index
+            && others.all(|follower| follower.matched >= own.last_index);
         if !is_same_group || !is_held || leader.member == self.id {
             return;
         }

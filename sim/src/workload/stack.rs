@@ -91,10 +91,10 @@ fn ledger() -> Call {
 /// unit of quota and for node ports.
 fn change_service(rng: &mut Rng, objects: &Objects) -> Call {
     let existing: Vec<_> = objects.of_kind(Kind::Service).collect();
-    if let Some(one) = rng.pick(&existing)
+    if let Some(object) = rng.pick(&existing)
         && existing.len() >= SERVICES_MAX
     {
-        return delete(one.key().clone());
+        return delete(object.key().clone());
     }
     let name = format!("service-{}", rng.index(100));
     let port = json!({"port": 80, "nodePort": 30_000 + rng.index(2 * SERVICES_MAX)});

@@ -75,7 +75,7 @@ fn placed(state: &State, scenario: &Scenario) -> Counts {
 }
 
 fn total(pods: &[Pods]) -> usize {
-    pods.iter().map(|one| one.count).sum()
+    pods.iter().map(|row| row.count).sum()
 }
 
 /// A random change, with its name.
@@ -83,7 +83,7 @@ fn change(state: &State, rng: &mut Rng, node: &str) -> (&'static str, Vec<Call>,
     let all =
         [Kind::Deployment, Kind::StatefulSet].into_iter().flat_map(|kind| state.list(kind, None));
     let key = rng
-        .pick(&all.filter(|one| one.key().name.starts_with("old")).collect::<Vec<_>>())
+        .pick(&all.filter(|object| object.key().name.starts_with("old")).collect::<Vec<_>>())
         .unwrap()
         .key()
         .clone();
@@ -150,11 +150,11 @@ fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
     let plan = plan_of(&before, &calls, &scenario, stamper);
     assert!(plan.settled);
     let mut expected = placed(&before, &Scenario::default());
-    plan.started.iter().for_each(|one| *expected.entry(one.node.clone()).or_default() += one.count);
+    plan.started.iter().for_each(|row| *expected.entry(row.node.clone()).or_default() += row.count);
     plan.stopped
         .iter()
         .chain(&plan.preempted)
-        .for_each(|one| *expected.get_mut(&one.node).unwrap() -= one.count);
+        .for_each(|row| *expected.get_mut(&row.node).unwrap() -= row.count);
     expected.retain(|node, count| *count > 0 && !node.is_empty());
 
     calls.extend(
@@ -172,7 +172,7 @@ fn compare(seed: u64, timing: u64) -> Result<(usize, usize), String> {
     let (pending, preempted, actual) = outcome(&before, &world.state(), &scenario);
     let (planned, happened) =
         ((total(&plan.pending), total(&plan.preempted), expected), (pending, preempted, actual));
-    let has_warned = plan.unknowns.iter().any(|one| one.contains("how long"));
+    let has_warned = plan.unknowns.iter().any(|unknown| unknown.contains("how long"));
     assert!(planned == happened || has_warned, "seed {seed}, {name}");
     (planned == happened)
         .then_some((pending, preempted))
@@ -238,7 +238,7 @@ fn plans_come_true(scenarios: u64) {
             result.is_ok() || (1..=20).any(|other| compare(seed, seed + other).is_ok());
         assert!(comes_true, "{result:?}");
     }
-    let wrong: Vec<_> = results.iter().filter(|one| one.is_err()).collect();
+    let wrong: Vec<_> = results.iter().filter(|result| result.is_err()).collect();
     assert!(wrong.len() <= results.len() / 50, "{wrong:#?}");
     assert!(
         results.iter().flatten().filter(|(pending, _)| *pending > 0).count() > results.len() / 10

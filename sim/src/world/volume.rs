@@ -104,13 +104,13 @@ impl ClusterVolume {
         self.catch_up(context);
         match message {
             Replication::Assign(assignments) => {
-                for one in assignments {
+                for instruction in assignments {
                     self.volume.assign(
                         node,
-                        &scaled_down(&one.assignment.placement),
-                        one.assignment.reserve_bytes / SCALE,
+                        &scaled_down(&instruction.assignment.placement),
+                        instruction.assignment.reserve_bytes / SCALE,
                     );
-                    self.volume.scrub(node, one.scrub.as_ref());
+                    self.volume.scrub(node, instruction.scrub.as_ref());
                 }
                 self.answer(context, node, from);
             }

@@ -85,12 +85,15 @@ fn against_one(connections: usize) -> Vec<Row> {
         }
     }
     assert_eq!(three.leader(), leader, "the leader did not change");
-    let [one, rest @ ..] = &taken;
-    let mut rows = result_rows(connections, shapes[0].name, one);
+    let [first, rest @ ..] = &taken;
+    let mut rows = result_rows(connections, shapes[0].name, first);
     for (shape, rounds) in shapes.iter().skip(1).zip(rest) {
         rows.extend(result_rows(connections, shape.name, rounds));
-        let ratios: Vec<f64> =
-            rounds.iter().zip(one).map(|(three, one)| three.round.rate / one.round.rate).collect();
+        let ratios: Vec<f64> = rounds
+            .iter()
+            .zip(first)
+            .map(|(three, sample)| three.round.rate / sample.round.rate)
+            .collect();
         let name = format!("{}, concurrency {connections}: of one server's", shape.name);
         rows.push(Row::new(&name, "×", &ratios).at_least(RATE_RATIO_MIN));
     }

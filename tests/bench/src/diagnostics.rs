@@ -60,7 +60,7 @@ pub(crate) fn large(pods: u32) -> Vec<Row> {
     wait::until("all pods are created", Duration::from_secs(900), || {
         wait::pause(Duration::from_secs(2));
         items(&api.get(DEPLOYMENTS))
-            .all(|one| one["status"]["replicas"] == PODS_PER_NODE)
+            .all(|workload| workload["status"]["replicas"] == PODS_PER_NODE)
             .then_some(())
             .ok_or(String::new())
     });

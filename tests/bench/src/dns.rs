@@ -41,7 +41,7 @@ fn drive(resolver: Ipv4Addr, clients: usize, questions: &[Vec<u8>]) -> Round {
     let latencies = std::thread::scope(|scope| {
         let all: Vec<_> =
             (0..clients).map(|_| scope.spawn(|| client(resolver, questions))).collect();
-        let joined = all.into_iter().map(|one| one.join());
+        let joined = all.into_iter().map(|handle| handle.join());
         joined.flat_map(|latencies| latencies.expect("every query gets a response")).collect()
     });
     Round::of(latencies, began.elapsed())

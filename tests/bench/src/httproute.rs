@@ -27,8 +27,8 @@ pub(crate) fn rows(bundle: Option<&Path>) -> Vec<Row> {
     let text = std::fs::read_to_string(bundle).expect("read the bundle");
     let definition = text
         .split("\n---")
-        .filter_map(|one| serde_yaml::from_str::<Value>(one).ok())
-        .find(|one| one["spec"]["names"]["kind"] == "HTTPRoute")
+        .filter_map(|part| serde_yaml::from_str::<Value>(part).ok())
+        .find(|definition| definition["spec"]["names"]["kind"] == "HTTPRoute")
         .expect("the bundle defines HTTPRoute");
     let skiff = Cluster::server();
     let mut rows = measure("Skiff", skiff.identity_of(0), &[skiff.server.pid()], &definition);

@@ -45,7 +45,8 @@ pub(crate) fn rows(settings: Settings, cuts: u32) -> Vec<Row> {
     let mut machines = Machines::boot(Hosts::new(Orchestrator::ALL.len() * MACHINES_EACH));
     DockerCli::default().busybox_image(BUSYBOX);
     installed::load_image(&machines, BUSYBOX);
-    let all = Orchestrator::ALL.map(|one| Contestant::install(&machines, one, settings));
+    let all = Orchestrator::ALL
+        .map(|orchestrator| Contestant::install(&machines, orchestrator, settings));
     let mut samples = rest::samples(&machines, &all);
     samples.extend(starts::samples(&machines, &all));
     samples.extend(failures::samples(&mut machines, &all, cuts));

@@ -104,8 +104,8 @@ fn create_pods(api: &Api, pods: u32) {
     }
     wait::until("all pods are created", WAIT_MAX, || {
         let all = api.get(DEPLOYMENTS);
-        let lacking = items(&all).find(|one| one["status"]["replicas"] != pods / SETS);
-        lacking.map_or(Ok(()), |one| Err(one["status"].to_string()))
+        let lacking = items(&all).find(|set| set["status"]["replicas"] != pods / SETS);
+        lacking.map_or(Ok(()), |set| Err(set["status"].to_string()))
     });
 }
 

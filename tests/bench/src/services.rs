@@ -119,7 +119,8 @@ impl ServicesTestbed {
         let reached = accounts
             .iter()
             .map(|account| {
-                let late = account.failures_since(0).map(|one| one.sent_ms + one.took_ms);
+                let late =
+                    account.failures_since(0).map(|failure| failure.sent_ms + failure.took_ms);
                 late.max().unwrap_or(0).saturating_sub(ready_ms)
             })
             .max()

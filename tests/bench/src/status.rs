@@ -65,8 +65,8 @@ fn restart(cluster: &mut Cluster) {
 fn wait_for_all(cluster: &Cluster, count: &str) {
     wait::until(&format!("all Deployments have their {count}"), WAIT_MAX, || {
         wait::pause(Duration::from_secs(2));
-        let is_done =
-            items(&cluster.api().get(DEPLOYMENTS)).all(|one| one["status"][count] == REPLICAS);
+        let is_done = items(&cluster.api().get(DEPLOYMENTS))
+            .all(|deployment| deployment["status"][count] == REPLICAS);
         is_done.then_some(()).ok_or(String::new())
     });
 }

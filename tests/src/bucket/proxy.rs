@@ -89,7 +89,7 @@ impl Proxy {
     #[must_use]
     pub fn seen(&self, path: &str, call: &str) -> Vec<Request> {
         let seen = self.shared.seen.lock().expect("the lock is not poisoned");
-        let is_wanted = |one: &&Request| one.path == path && one.call.starts_with(call);
+        let is_wanted = |request: &&Request| request.path == path && request.call.starts_with(call);
         seen.iter().filter(is_wanted).cloned().collect()
     }
 }
@@ -144,7 +144,7 @@ impl Shared {
         };
         let headers = head.iter().filter_map(|line| line.split_once(": "));
         let mut seen = self.seen.lock().expect("the lock is not poisoned");
-        let is_same = |one: &&Request| one.call == call && one.path == path;
+        let is_same = |request: &&Request| request.call == call && request.path == path;
         let request = Request {
             earlier: seen.iter().filter(is_same).count(),
             call,

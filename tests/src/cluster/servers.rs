@@ -357,7 +357,7 @@ impl Cluster {
                     .chain(self.joined.iter().map(|joined| &joined.address));
                 addresses
                     .enumerate()
-                    .find(|(_, one)| address.as_str() == Some(one.as_str()))
+                    .find(|(_, member_address)| address.as_str() == Some(member_address.as_str()))
                     .map(|(number, _)| number)
             };
             address.as_ref().and_then(at).ok_or_else(|| status.to_string())

@@ -93,7 +93,7 @@ impl PebbleProxy {
     #[must_use]
     pub fn seen(&self, path: &str) -> Vec<RecordedRequest> {
         let mut seen = self.lock().seen.clone();
-        seen.retain(|one| one.path.starts_with(path));
+        seen.retain(|request| request.path.starts_with(path));
         seen
     }
 

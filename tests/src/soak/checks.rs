@@ -89,9 +89,14 @@ impl Lab {
 
     /// Whether `skiff status` reports no problem, and the volume has its two copies.
     pub(super) fn is_well(&self) -> Check {
-        let problems = self.findings()?.into_iter().filter(|one| one["severity"] != "info");
+        let problems = self.findings()?.into_iter().filter(|finding| finding["severity"] != "info");
         let lines: Vec<_> = problems
-            .map(|one| format!("{} {}: {}", one["cause"], one["object"]["name"], one["evidence"]))
+            .map(|problem| {
+                format!(
+                    "{} {}: {}",
+                    problem["cause"], problem["object"]["name"], problem["evidence"]
+                )
+            })
             .collect();
         require(lines.is_empty(), || lines.join("; "))?;
         self.copies().map(drop)
@@ -100,8 +105,8 @@ impl Lab {
     pub(super) fn copies_of(&self, claim: &str) -> Result<Copies, String> {
         let volumes = self.query("get pv")?;
         let record = items(&volumes)
-            .filter(|one| one["spec"]["claimRef"]["name"] == claim)
-            .find_map(|one| one["metadata"]["annotations"]["skiff.io/replication"].as_str());
+            .filter(|volume| volume["spec"]["claimRef"]["name"] == claim)
+            .find_map(|volume| volume["metadata"]["annotations"]["skiff.io/replication"].as_str());
         Copies::read(String::new(), record.unwrap_or_default())
             .ok_or(format!("claim {claim} has no replicated volume"))
     }
@@ -116,7 +121,7 @@ impl Lab {
             return Err(format!("the volume is not in sync: {copies:?}"));
         };
         let mut others = self.numbers();
-        let third = others.find(|one| ![copies.primary, secondary].contains(one));
+        let third = others.find(|number| ![copies.primary, secondary].contains(number));
         Ok([copies.primary, secondary, third.unwrap_or(secondary)])
     }
 

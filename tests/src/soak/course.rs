@@ -45,10 +45,11 @@ impl Course {
     /// Call it before the faults are injected.
     pub(super) fn new(round: &Round<'_>, plan: &Plan, number: usize) -> Self {
         let lab = &*round.lab;
-        let is_spared = |one: &usize| round.faults.iter().all(|(_, at)| at != one);
+        let is_spared = |number: &usize| round.faults.iter().all(|(_, at)| at != number);
         let has_task = round.must_serve() && round.any_has(Property::Lasting) && !plan.is_flapping;
         let task = draw(lab.seed, "task", number, u16::MAX);
-        let is_forecast = has_task && round.faults.iter().all(|(one, _)| one.name == "power-cut");
+        let is_forecast =
+            has_task && round.faults.iter().all(|(fault, _)| fault.name == "power-cut");
         let read = || Forecast::read(lab, round.faults[0].1);
         Self {
             forecast: is_forecast.then(|| wait::until("the risks", SETUP_MAX, read)),
@@ -114,7 +115,7 @@ impl Round<'_> {
     /// Checks the invariants once. Returns whether the cluster has done all that the faults require of it.
     fn observe(&self, course: &mut Course) -> Result<bool, Violation> {
         let serves = course.visits.sample(self.lab, self.load);
-        course.forecast.iter_mut().for_each(|one| one.sample(self.lab));
+        course.forecast.iter_mut().for_each(|forecast| forecast.sample(self.lab));
         let is_outage = course.visits.failing.sum() > LIMIT;
         let is_told = self.is_told(course, is_outage && serves.is_err())?;
         // Whoever flushes the firewall opens the machine, until the agent has restored its rules.

@@ -72,7 +72,7 @@ pub(super) enum Property {
 impl Fault {
     /// Whether the release campaign, which runs another stack, must leave it out.
     pub(super) fn needs_reference_stack(&self) -> bool {
-        let needs = |one: &Property| matches!(one, Evicts | Damages | Claim(_) | Stack);
+        let needs = |property: &Property| matches!(property, Evicts | Damages | Claim(_) | Stack);
         self.properties.iter().any(needs)
     }
 
@@ -81,7 +81,7 @@ impl Fault {
     }
 
     pub(super) fn fits(&self, machines: usize) -> bool {
-        let is_more = |one: &Property| matches!(one, Needs(count) if *count > machines);
+        let is_more = |property: &Property| matches!(property, Needs(count) if *count > machines);
         !self.properties.iter().any(is_more)
     }
 }

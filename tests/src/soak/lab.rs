@@ -139,7 +139,7 @@ impl Lab {
     pub(super) fn volumes(&self, machine: usize) -> impl Iterator<Item = PathBuf> {
         let disk = self.machines.data_disk(machine).path();
         let entries = fs::read_dir(disk.join("skiff-agent/volumes"));
-        entries.into_iter().flatten().flatten().map(|one| one.path())
+        entries.into_iter().flatten().flatten().map(|entry| entry.path())
     }
 
     /// Turns a machine off for good. The campaign keeps its record of the Jobs that have run there.
@@ -182,7 +182,8 @@ impl Lab {
         self.shell(0, &apply).ok();
         self.database(0).initialize(1);
 
-        let load = Load::light(&self.numbers().map(|one| self.database(one)).collect::<Vec<_>>());
+        let load =
+            Load::light(&self.numbers().map(|number| self.database(number)).collect::<Vec<_>>());
         wait::until("the stack works", SETUP_MAX, || self.works(&load));
         self.schedule_backups();
         self.add_alert_targets();
@@ -243,7 +244,7 @@ impl Lab {
     /// How often a one-time Job has started.
     pub(super) fn runs_of(&self, job: &str) -> usize {
         let path = format!("/soak/runs/{job}");
-        let records = self.numbers().map(|one| self.machines.path(one, &path));
+        let records = self.numbers().map(|number| self.machines.path(number, &path));
         records.flat_map(fs::read_dir).flatten().count()
     }
 

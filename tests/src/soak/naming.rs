@@ -30,7 +30,7 @@ impl Truth {
         let mut causes: Vec<_> = own.into_iter().collect();
         // Two faults can end the quorum, or keep an agent from starting.
         match faults {
-            [(_, one), (_, other)] if one == other => {
+            [(_, first), (_, other)] if first == other => {
                 causes.extend(["NodeUnreachable", "QuorumAtRisk"]);
             }
             [_, _] => causes.extend(WITHOUT_LEADER),
@@ -46,7 +46,7 @@ impl Truth {
         };
         let shared = faults.iter().filter(|(fault, _)| has_two_ends(fault.name));
         machines.extend(shared.map(|(_, at)| lab.peer(*at)));
-        Self { causes, machines: machines.iter().map(|one| format!("m{one}")).collect() }
+        Self { causes, machines: machines.iter().map(|machine| format!("m{machine}")).collect() }
     }
 
     /// Whether a finding describes a fault. One about another machine must name the faulty one in its evidence.
@@ -64,9 +64,10 @@ impl Truth {
     /// The cause in `status` that describes one of the faults.
     pub(super) fn cause(&self, lab: &Lab) -> Result<String, String> {
         let findings = lab.findings()?;
-        let found = findings.iter().find(|one| self.is_told_by(one));
-        found.map(|one| text(&one["cause"])).ok_or_else(|| {
-            let word = |one: &Value| format!("{} {}", one["cause"], one["object"]["name"]);
+        let found = findings.iter().find(|finding| self.is_told_by(finding));
+        found.map(|finding| text(&finding["cause"])).ok_or_else(|| {
+            let word =
+                |finding: &Value| format!("{} {}", finding["cause"], finding["object"]["name"]);
             let named = findings.iter().map(word).collect::<Vec<_>>().join(", ");
             format!("status names [{named}], but the truth is {self:?}")
         })

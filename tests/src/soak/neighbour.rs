@@ -112,7 +112,7 @@ impl Lab {
                     scope.spawn(move || probe.gets_through().then_some(probe))
                 };
                 let started: Vec<_> = probes.iter().map(start).collect();
-                let ended = started.into_iter().map(|one| one.join().expect("no panic"));
+                let ended = started.into_iter().map(|handle| handle.join().expect("no panic"));
                 ended.flatten().collect::<Vec<_>>()
             })
         };

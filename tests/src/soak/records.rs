@@ -10,7 +10,7 @@ impl Lab {
     /// What the machine's pod of `slow` has logged to its claim: each run's ID, and its step.
     pub(super) fn steps(&self, machine: usize) -> Vec<(String, String)> {
         let mut volumes = self.volumes(machine);
-        let log = volumes.find_map(|one| fs::read(one.join("steps")).ok());
+        let log = volumes.find_map(|path| fs::read(path.join("steps")).ok());
         let log = log.expect("the claim of `slow` has its log");
         // A full disk or a power cut tears lines.
         let parse = |line: &str| {
@@ -29,7 +29,7 @@ impl Lab {
         for name in ["db", "fenced"] {
             let lines = self
                 .numbers()
-                .flat_map(|one| self.record(one, "writers"))
+                .flat_map(|number| self.record(number, "writers"))
                 .filter_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
             are_consecutive(&format!("the pod {name}-0"), by_time(lines))?;
         }
@@ -54,7 +54,7 @@ fn by_time(lines: impl Iterator<Item = String>) -> Vec<String> {
         Some((time.parse::<f64>().ok()?, run.to_owned()))
     };
     let mut writes: Vec<_> = lines.filter_map(parse).collect();
-    writes.sort_by(|one, other| one.0.total_cmp(&other.0));
+    writes.sort_by(|write, other| write.0.total_cmp(&other.0));
     writes.into_iter().map(|(_, run)| run).collect()
 }
 

@@ -202,7 +202,7 @@ impl Campaign<'_> {
             }
             wait::pause(POLL);
         };
-        let failed = seen.visits.iter().filter(|one| one.is_err()).count();
+        let failed = seen.visits.iter().filter(|visit| visit.is_err()).count();
         self.lab.note(&format!(
             "  holds after {:.0?}; {failed} of {} requests failed  {last:.160}",
             began.elapsed(),
@@ -236,13 +236,14 @@ impl Campaign<'_> {
         if step == Step::ForgottenNamespace {
             let line = "get deployments,pods,pvc,ingresses -n default";
             let all: Value = self.workstation.query(line)?;
-            let names = items(&all).map(|one| text(&one["metadata"]["name"]));
+            let names = items(&all).map(|object| text(&object["metadata"]["name"]));
             seen.strays = names.collect();
         }
         let all = self.processes();
-        let is_worker =
-            |one: &&Process| one.role == Role::Worker && one.namespace == Namespace::Production;
-        seen.worker = all.iter().rfind(is_worker).map(|one| one.program);
+        let is_worker = |process: &&Process| {
+            process.role == Role::Worker && process.namespace == Namespace::Production
+        };
+        seen.worker = all.iter().rfind(is_worker).map(|process| process.program);
         seen.starts = all.difference(&self.started).copied().collect();
         seen.visits.extend(visitor.take_visits());
         Ok(())
@@ -250,7 +251,7 @@ impl Campaign<'_> {
 
     /// The processes that have logged their start to any volume of uploads. A clone's log begins as a copy.
     fn processes(&self) -> BTreeSet<Process> {
-        let volumes = self.lab.numbers().flat_map(|one| self.lab.volumes(one));
+        let volumes = self.lab.numbers().flat_map(|number| self.lab.volumes(number));
         let logs = volumes.filter_map(|volume| fs::read(volume.join("starts")).ok());
         let parse = |log: Vec<u8>| {
             let lines = log.split(|byte| *byte == b'\n');

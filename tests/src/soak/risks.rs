@@ -20,12 +20,13 @@ pub(super) struct Forecast {
 /// The workloads that have no ready pod, as `NAMESPACE/NAME`.
 fn down(lab: &Lab) -> Result<BTreeSet<String>, String> {
     let all = lab.query("get deployments,statefulsets,daemonsets -A")?;
-    let is_down = |one: &&Value| {
-        let counts = ["readyReplicas", "numberReady"].map(|field| one["status"][field].as_u64());
-        one["spec"]["replicas"] != 0 && counts.into_iter().flatten().sum::<u64>() == 0
+    let is_down = |workload: &&Value| {
+        let counts =
+            ["readyReplicas", "numberReady"].map(|field| workload["status"][field].as_u64());
+        workload["spec"]["replicas"] != 0 && counts.into_iter().flatten().sum::<u64>() == 0
     };
-    let name = |one: &Value| {
-        let metadata = &one["metadata"];
+    let name = |workload: &Value| {
+        let metadata = &workload["metadata"];
         format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"]))
     };
     Ok(items(&all).filter(is_down).map(name).collect())
@@ -38,9 +39,9 @@ impl Forecast {
         require(already.is_empty(), || format!("{already:?} are down"))?;
         let risks = lab.query("status --risks")?;
         let losses = risks["losses"].as_array().into_iter().flatten();
-        let own = losses.filter(|one| one["machine"] == format!("m{machine}"));
+        let own = losses.filter(|loss| loss["machine"] == format!("m{machine}"));
         let downtimes: BTreeMap<_, _> =
-            own.map(|one| (text(&one["application"]), one["downtime"].clone())).collect();
+            own.map(|loss| (text(&loss["application"]), loss["downtime"].clone())).collect();
         require(!downtimes.is_empty(), || format!("no loss of m{machine} is in {risks}"))?;
         Ok(Self { downtimes, seen_down: BTreeSet::new() })
     }
@@ -73,7 +74,7 @@ impl Forecast {
 
     /// The applications that it expects to be down.
     pub(super) fn summary(&self) -> String {
-        let affected = self.downtimes.iter().filter(|(_, one)| one["kind"] != "none");
-        affected.map(|(name, one)| format!("{name} {one}")).collect::<Vec<_>>().join(", ")
+        let affected = self.downtimes.iter().filter(|(_, downtime)| downtime["kind"] != "none");
+        affected.map(|(name, downtime)| format!("{name} {downtime}")).collect::<Vec<_>>().join(", ")
     }
 }

@@ -76,7 +76,7 @@ impl<'a> Round<'a> {
             service: address(&service["spec"]["clusterIP"]),
         };
         let job = format!("once-{number}");
-        let pruned = faults.iter().find(|(one, _)| one.name == "job-pruned-unseen");
+        let pruned = faults.iter().find(|(fault, _)| fault.name == "job-pruned-unseen");
         lab.start_job(&job, pruned.map_or(first, |(_, machine)| *machine));
         Self {
             worker: pod("worker"),

@@ -43,28 +43,28 @@ pub(super) fn draw(seed: u64, purpose: &str, index: usize, end: u16) -> u16 {
 /// Endless faults, of which each occurs once before any is repeated.
 pub(super) fn deck(seed: u64) -> impl Iterator<Item = &'static Fault> {
     (0..).flat_map(move |pass| {
-        let mut all: Vec<_> = FAULTS.iter().filter(|one| one.blocked_by.is_none()).collect();
-        all.sort_by_cached_key(|one| draw(seed, one.name, pass, u16::MAX));
+        let mut all: Vec<_> = FAULTS.iter().filter(|fault| fault.blocked_by.is_none()).collect();
+        all.sort_by_cached_key(|fault| draw(seed, fault.name, pass, u16::MAX));
         all
     })
 }
 
 /// Endless rounds with the faults of the [`deck`] that fit a cluster of so many machines.
 pub(super) fn random(seed: u64, machines: usize) -> impl Iterator<Item = Plan> {
-    let mut deck = deck(seed).filter(move |one| one.fits(machines)).peekable();
+    let mut deck = deck(seed).filter(move |fault| fault.fits(machines)).peekable();
     (0..).map(move |round| {
         let draw = |purpose: &str, end: u16| draw(seed, purpose, round, end);
-        let one = deck.next().expect("the deck is endless");
+        let fault = deck.next().expect("the deck is endless");
         let goes_with = |other: &&Fault| {
-            let is_single = one.has(Property::Single) || other.has(Property::Single);
-            draw("count", 3) > 0 && !is_single && (machines > 1 || one.layer != other.layer)
+            let is_single = fault.has(Property::Single) || other.has(Property::Single);
+            draw("count", 3) > 0 && !is_single && (machines > 1 || fault.layer != other.layer)
         };
-        let mut chosen: Vec<_> = [one].into_iter().chain(deck.next_if(goes_with)).collect();
-        chosen.sort_by_key(|one| one.layer);
+        let mut chosen: Vec<_> = [fault].into_iter().chain(deck.next_if(goes_with)).collect();
+        chosen.sort_by_key(|other| other.layer);
         // The primary has the most to lose, so it is chosen twice as often.
         let first = usize::from(draw("first", 4)) % 3 % machines;
         let mut second = usize::from(draw("second", 4)) % 3 % machines;
-        if matches!(chosen[..], [one, other] if one.layer == other.layer) && first == second {
+        if matches!(chosen[..], [fault, other] if fault.layer == other.layer) && first == second {
             second = (second + 1) % machines;
         }
         let targets = [first, second].map(|index| TARGETS[index].0);
@@ -104,7 +104,7 @@ impl FromStr for Plan {
 
 fn parse_fault(text: &str) -> Result<(&'static Fault, Target), String> {
     let (name, machine) = text.split_once('@').unwrap_or((text, "primary"));
-    let fault = FAULTS.iter().find(|one| one.name == name);
+    let fault = FAULTS.iter().find(|fault| fault.name == name);
     let fault = fault.ok_or(format!("there is no fault `{name}`; --list shows all"))?;
     let target = TARGETS.iter().find(|(_, word)| *word == machine);
     let (target, _) = target.ok_or(format!("`{machine}` is not primary, secondary or third"))?;
@@ -138,7 +138,7 @@ mod tests {
         for fault in FAULTS {
             let mut all = plans.iter().flat_map(|plan| &plan.faults);
             assert_eq!(
-                all.any(|(one, _)| one.name == fault.name),
+                all.any(|(other, _)| other.name == fault.name),
                 fault.blocked_by.is_none() && fault.fits(machines),
                 "{}",
                 fault.name
@@ -147,8 +147,8 @@ mod tests {
         for plan in plans {
             let text = plan.to_string();
             assert_eq!(text.parse::<Plan>().unwrap().to_string(), text);
-            if let [(one, here), (other, there)] = plan.faults[..] {
-                assert!(one.layer != other.layer || here != there, "{text}");
+            if let [(fault, here), (other, there)] = plan.faults[..] {
+                assert!(fault.layer != other.layer || here != there, "{text}");
             }
         }
     }

@@ -52,7 +52,7 @@ impl Visits {
             failing: Stopwatch::new(),
             outside: Count::default(),
             between_pods: Count::default(),
-            read: spared.map(|one| (one, lab.calls(one).len())).collect(),
+            read: spared.map(|machine| (machine, lab.calls(machine).len())).collect(),
             was_served: true,
         }
     }

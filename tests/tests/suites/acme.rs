@@ -74,7 +74,7 @@ impl Site {
     fn until_event(&self, words: &str) {
         wait::until(words, ORDER_MAX, || {
             let events = self.api.get(EVENTS);
-            let messages: Vec<_> = items(&events).map(|one| text(&one["message"])).collect();
+            let messages: Vec<_> = items(&events).map(|event| text(&event["message"])).collect();
             let is_there = messages.iter().any(|message| message.contains(words));
             is_there.then_some(()).ok_or(messages.join("\n"))
         });

@@ -39,7 +39,7 @@ fn containers_get_no_more_of_the_machine_than_they_should() {
     let pod = wait::until("all have looked", PODS_MAX, || {
         let pod = cluster.api().get(&format!("{PODS}/swapped"));
         let started = list(&pod["status"]["containerStatuses"])
-            .filter(|one| one["state"]["running"].is_object())
+            .filter(|status| status["state"]["running"].is_object())
             .count();
         let all = started == LOOKERS + 1;
         if all { Ok(pod) } else { Err(summary(&pod)) }

@@ -18,13 +18,13 @@ fn a_flood_gets_429_and_pods_still_start() {
     simulated.add_server();
     let api = simulated.cluster.api();
     flood::prepare(&api);
-    let (joined, one) = (revision(&api), Call::get(&format!("{CONFIG_MAPS}/flood-0")));
+    let (joined, call) = (revision(&api), Call::get(&format!("{CONFIG_MAPS}/flood-0")));
     for kind in [Kind::Lists, Kind::Watches, Kind::Writes] {
         let name = format!("{kind:?}").to_lowercase();
         let user = simulated.cluster.editor(&name);
         let flood = Flood::start(&user, kind);
         wait::until("the flood is rejected", Duration::from_secs(60), || {
-            assert_eq!(api.send(&one).status, 200);
+            assert_eq!(api.send(&call).status, 200);
             let is_rejected = flood.counts.rejected.load(Ordering::Relaxed) > 0;
             is_rejected.then_some(()).ok_or(format!("{kind:?}: {:?}", flood.counts))
         });
@@ -35,7 +35,7 @@ fn a_flood_gets_429_and_pods_still_start() {
         drop(flood);
         let user = Api::new(user);
         wait::until("the user is served again", Duration::from_secs(30), || {
-            let response = user.send(&one);
+            let response = user.send(&call);
             (response.status == 200).then_some(()).ok_or(response.text())
         });
     }

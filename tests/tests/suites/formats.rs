@@ -53,7 +53,7 @@ fn lists_and_undoes(format: u16) {
     cluster.skiff(&format!("undo {last} --yes")).ok();
     let path = "/api/v1/namespaces/old/configmaps/deleted";
     let before = read_json(&folder, "backup.json");
-    let before = items(&before).find(|one| one["metadata"]["name"] == "deleted");
+    let before = items(&before).find(|object| object["metadata"]["name"] == "deleted");
     assert_eq!(cluster.api().get(path)["data"], before.expect("the ConfigMap")["data"]);
 }
 
@@ -117,7 +117,9 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
         let mut path = format!("/{prefix}/{version}");
         let resources = discovered.entry(version).or_insert_with(|| api.get(&path));
         let mut resources = resources["resources"].as_array().expect("a list").iter();
-        let is_its = |one: &&Value| one["kind"] == old["kind"] && !text(&one["name"]).contains('/');
+        let is_its = |resource: &&Value| {
+            resource["kind"] == old["kind"] && !text(&resource["name"]).contains('/')
+        };
         let resource = text(&resources.find(is_its).expect("its resource")["name"]);
         if let Some(namespace) = meta["namespace"].as_str() {
             path += &format!("/namespaces/{namespace}");

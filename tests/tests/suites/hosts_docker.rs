@@ -39,7 +39,7 @@ impl Shop {
             let hosts = &hosts;
             let enabling =
                 [0, 1, 2].map(|host| scope.spawn(move || Ufw::enable(hosts, host, &ALLOWED)));
-            enabling.map(|one| one.join().expect("ufw is enabled"))
+            enabling.map(|handle| handle.join().expect("ufw is enabled"))
         });
         let mut world = World::with_daemons(Cluster::server_on(hosts), &versions);
         (0..3).for_each(|node| world.start_agent(node, &[GATEWAY]));

@@ -88,7 +88,7 @@ fn alerts(receiver: &Receiver, path: &str, status: &str) -> Vec<(String, Instant
 }
 
 fn bodies(receiver: &Receiver, path: &str) -> String {
-    let all: Vec<String> = receiver.at(path).into_iter().map(|one| one.body).collect();
+    let all: Vec<String> = receiver.at(path).into_iter().map(|request| request.body).collect();
     all.join("\n")
 }
 
@@ -101,7 +101,7 @@ fn has_received(
 ) -> Result<(), String> {
     let found: Vec<String> =
         alerts(receiver, path, status).into_iter().map(|(name, _)| name).collect();
-    let missing: Vec<&String> = expected.iter().filter(|one| !found.contains(one)).collect();
+    let missing: Vec<&String> = expected.iter().filter(|line| !found.contains(line)).collect();
     (found == expected).then_some(()).ok_or_else(|| {
         format!("{status}: missing {missing:?}, found {found:?}\n{}", bodies(receiver, path))
     })
@@ -126,7 +126,7 @@ fn wait_until_all_is_well(cluster: &Cluster) {
 fn make_leader(cluster: &Cluster, number: usize) -> String {
     wait::until("the leadership moves", LIMIT, || {
         let status = cluster.status()?;
-        let found = members(&status).find(|one| one["address"] == cluster.address_of(number));
+        let found = members(&status).find(|member| member["address"] == cluster.address_of(number));
         let member = found.ok_or_else(|| status.to_string())?;
         let name = text(&member["name"]);
         if member["role"] != "leader" {
@@ -302,8 +302,9 @@ impl Scene {
             );
         }
         let ntfy = self.receiver.at("/ntfy");
-        let quorum = ntfy.iter().find(|one| one.headers["x-title"] == "CRITICAL: Quorum at risk");
-        assert!(quorum.is_some_and(|one| one.headers["x-priority"] == "high"), "{ntfy:?}");
+        let quorum =
+            ntfy.iter().find(|request| request.headers["x-title"] == "CRITICAL: Quorum at risk");
+        assert!(quorum.is_some_and(|request| request.headers["x-priority"] == "high"), "{ntfy:?}");
     }
 
     fn change_leader_and_repair(&mut self) {
@@ -403,7 +404,7 @@ fn targets_are_validated_secret_and_retried() {
     assert_eq!(plain.at("/broken").len(), 1, "alerts of one cause share a message");
     wait::until("heartbeats arrive", LIMIT, || {
         let beats = plain.at("/beat");
-        let are_regular = beats.len() > 1 && beats.iter().all(|one| one.method == "GET");
+        let are_regular = beats.len() > 1 && beats.iter().all(|beat| beat.method == "GET");
         are_regular.then_some(()).ok_or(format!("{beats:?}"))
     });
     assert!(!cluster.server.log().contains("s3cret"));
@@ -429,7 +430,9 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
             serde_json::from_str(&output.out).unwrap_or_else(|_| panic!("{}", output.err));
         let findings = report["findings"].as_array().into_iter().flatten();
         let names: Vec<String> = findings
-            .map(|one| format!("{}/{}", text(&one["cause"]), text(&one["object"]["name"])))
+            .map(|finding| {
+                format!("{}/{}", text(&finding["cause"]), text(&finding["object"]["name"]))
+            })
             .collect();
         assert_eq!(report["healthy"], false);
         (output.code, names.join(" "))

@@ -30,22 +30,22 @@ fn a_workload_is_followed_through_restarts_and_a_rollout_and_its_logs_are_kept()
     let mut by_name = Follower::start(&viewer, "name", "deploy/web --prefix");
     let by_label = Follower::start(&viewer, "label", "-l app=web --tail=-1 --prefix");
     let followers = [&by_name, &by_label];
-    followers.iter().for_each(|one| one.awaits_lines_of(&old));
+    followers.iter().for_each(|follower| follower.awaits_lines_of(&old));
 
     restart_container(&world, &old[0]);
     // Break the streams at the agent and at the server, while the containers keep writing.
     world.cluster.agent("n1").terminate(STOP_MAX);
     world.start_agent(1, &[]);
-    followers.iter().for_each(|one| one.awaits_lines_of(&old));
+    followers.iter().for_each(|follower| follower.awaits_lines_of(&old));
     world.cluster.server.kill();
     world.cluster.restart_server();
-    followers.iter().for_each(|one| one.awaits_lines_of(&old));
+    followers.iter().for_each(|follower| follower.awaits_lines_of(&old));
 
     let cluster = &world.cluster;
     cluster.skiff("rollout restart deploy/web").ok();
     cluster.skiff("rollout status deploy/web --timeout 120s").ok();
     let new = cluster.wait_for_pods("default", "app=web", 2);
-    followers.iter().for_each(|one| one.awaits_lines_of(&new));
+    followers.iter().for_each(|follower| follower.awaits_lines_of(&new));
     cluster.skiff("delete deploy web").ok();
     assert!(by_name.process.ended(PODS_MAX).success(), "{}", by_name.process.log());
     let mut runs: BTreeMap<String, usize> =

@@ -46,7 +46,7 @@ fn prometheus_scrapes_the_cluster() {
     wait_for_data(cluster, vec![down, r#"min(skiff_node_heartbeat_age_seconds{node="n1"}) > 2"#]);
     let text = cluster.api().send(&Call::get("/metrics")).text();
     for line in [r#"resource_scrape_error{node="n0"} 0"#, r#"resource_scrape_error{node="n1"} 1"#] {
-        assert!(text.lines().any(|one| one == line), "{line}: {text}");
+        assert!(text.lines().any(|other| other == line), "{line}: {text}");
     }
 }
 

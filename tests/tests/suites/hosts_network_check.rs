@@ -37,7 +37,7 @@ fn condition(world: &World, number: usize) -> Value {
         .as_array()
         .into_iter()
         .flatten()
-        .find(|one| one["type"] == "NetworkDegraded");
+        .find(|condition| condition["type"] == "NetworkDegraded");
     found.cloned().unwrap_or_default()
 }
 
@@ -56,7 +56,8 @@ fn wait_for_fault(world: &World, number: usize, phrases: &[&str], since: Instant
     let message = wait::until("the node reports the fault", LIMIT, || {
         let found = condition(world, number);
         let message = text(&found["message"]);
-        let fits = found["status"] == "True" && phrases.iter().all(|one| message.contains(one));
+        let fits =
+            found["status"] == "True" && phrases.iter().all(|phrase| message.contains(phrase));
         fits.then_some(message).ok_or(format!("n{number}: {found}"))
     });
     println!("n{number} after {:.1?}: {message}", since.elapsed());
@@ -148,7 +149,7 @@ mod full {
 
     fn assert_quiet(world: &World, fact: &str) {
         wait::throughout(fact, QUIET, || {
-            let all: Vec<String> = (0..NODES).flat_map(|one| events(world, one)).collect();
+            let all: Vec<String> = (0..NODES).flat_map(|node| events(world, node)).collect();
             all.is_empty().then_some(()).ok_or(all.join(", "))
         });
     }

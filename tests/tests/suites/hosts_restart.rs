@@ -311,9 +311,9 @@ fn wait_for_voters(api: &Api, addresses: &[String]) {
         let status = api.try_send(&Call::get(STATUS))?.json();
         let members = status["members"].as_array().into_iter().flatten();
         let found: Vec<String> = members
-            .map(|one| {
-                if one["active"] == true && one["role"] != "learner" {
-                    text(&one["address"])
+            .map(|member| {
+                if member["active"] == true && member["role"] != "learner" {
+                    text(&member["address"])
                 } else {
                     String::new()
                 }

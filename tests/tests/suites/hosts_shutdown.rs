@@ -180,7 +180,9 @@ impl Site {
         let slices = answer.filter(|answer| answer.status == 200)?.json();
         let mut endpoints =
             items(&slices).filter_map(|slice| slice["endpoints"].as_array()).flatten();
-        Some(endpoints.any(|one| one["nodeName"] == "n2" && one["conditions"]["ready"] == true))
+        Some(endpoints.any(|endpoint| {
+            endpoint["nodeName"] == "n2" && endpoint["conditions"]["ready"] == true
+        }))
     }
 
     fn stays_in_service(&self, name: &str) {
@@ -208,7 +210,7 @@ impl Site {
             let status = cluster.status()?;
             let address = cluster.address_of(server);
             let member =
-                skiff_tests::cluster::members(&status).find(|one| one["address"] == *address);
+                skiff_tests::cluster::members(&status).find(|member| member["address"] == *address);
             let name = text(&member.ok_or("no such member")?["name"]);
             let said = cluster.skiff(&format!("cluster transfer --to {name}"));
             (cluster.leader() == server).then_some(()).ok_or(said.err)

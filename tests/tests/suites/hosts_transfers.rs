@@ -135,7 +135,7 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
     let file = file_of(cluster, "log");
     let has_begun = || {
         let volumes = fs::read_dir(cluster.temp_dir().join("n1/volumes"));
-        let mut volumes = volumes.into_iter().flatten().flatten().map(|one| one.path());
+        let mut volumes = volumes.into_iter().flatten().flatten().map(|entry| entry.path());
         volumes.any(|path| path.extension().is_some() && path.join("file").exists())
     };
     // Retry, because the copy may finish before this thread shrinks the file.

@@ -108,7 +108,7 @@ impl Site {
             wait::pause(Duration::from_millis(50));
         }
         let packets = capture.finish();
-        packets.iter().any(|one| one.contains("marker-datagram"))
+        packets.iter().any(|packet| packet.contains("marker-datagram"))
     }
 }
 
@@ -124,7 +124,8 @@ fn public_key(world: &World, number: usize) -> String {
 fn wait_for_condition(world: &World, number: usize, kind: &str, phrases: &[&str]) {
     wait::until(&format!("n{number}: {kind} {phrases:?}"), LIMIT, || {
         let all = node(world, number)["status"]["conditions"].take();
-        let found = all.as_array().into_iter().flatten().find(|one| one["type"] == kind);
+        let found =
+            all.as_array().into_iter().flatten().find(|condition| condition["type"] == kind);
         let found = found.map(Value::to_string).unwrap_or_default();
         let fits = phrases.iter().all(|phrase| found.contains(phrase));
         fits.then_some(()).ok_or(all.to_string())

@@ -114,9 +114,9 @@ impl Fixture {
             assert_eq!(seen, self.service);
             assert!(took < NAMED_MAX_MS, "{took} ms");
         }
-        for one in &mut waiting {
-            one.kill().unwrap_or_default();
-            one.wait().expect("wait for dig");
+        for child in &mut waiting {
+            child.kill().unwrap_or_default();
+            child.wait().expect("wait for dig");
         }
     }
 

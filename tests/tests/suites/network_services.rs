@@ -85,15 +85,15 @@ impl Fixture {
     fn new(hosts: Hosts, flags: &[&str]) -> Self {
         let world = World::new(hosts, NODES, flags);
         let api = world.cluster.api();
-        let (all, one) = (json!({EVERYWHERE.0: EVERYWHERE.1}), json!({"app": "p1"}));
+        let (all, single) = (json!({EVERYWHERE.0: EVERYWHERE.1}), json!({"app": "p1"}));
         let affinity = json!({"sessionAffinity": "ClientIP"});
         let external = json!({"type": "NodePort", "externalTrafficPolicy": "Local"});
         let internal = json!({"internalTrafficPolicy": "Local"});
         for (name, selector, more) in [
             ("all", &all, json!({})),
-            ("one", &one, json!({"type": "NodePort"})),
-            ("one-kept", &one, external),
-            ("one-near", &one, internal.clone()),
+            ("one", &single, json!({"type": "NodePort"})),
+            ("one-kept", &single, external),
+            ("one-near", &single, internal.clone()),
             ("all-near", &all, internal),
             ("all-sticky", &all, affinity),
             ("all-named", &all, json!({"clusterIP": "None"})),

@@ -34,7 +34,7 @@ fn agents_that_share_a_docker_daemon_share_nothing_else() {
         pod["spec"]["nodeName"] = json!(format!("{}-{number}", cluster.prefix));
         api.create(PODS, &pod);
     }
-    let (all, one) = (json!({EVERYWHERE.0: EVERYWHERE.1}), json!({"app": "p1"}));
+    let (all, single) = (json!({EVERYWHERE.0: EVERYWHERE.1}), json!({"app": "p1"}));
     let create = |name: &str, selector: &Value| {
         let port = json!({"port": 80, "targetPort": PORT});
         let service = json!({"metadata": {"name": name},
@@ -43,7 +43,7 @@ fn agents_that_share_a_docker_daemon_share_nothing_else() {
         let port = service["spec"]["ports"][0]["nodePort"].to_string();
         (text(&service["spec"]["clusterIP"]), port)
     };
-    let (all, (one, node_port)) = (create("all", &all).0, create("one", &one));
+    let (all, (entry, node_port)) = (create("all", &all).0, create("one", &single));
     let pods: Vec<Pod> = (1..=NODES)
         .map(|number| {
             let pods = cluster.wait_for_pods("default", &format!("app=p{number}"), 1);
@@ -66,7 +66,7 @@ fn agents_that_share_a_docker_daemon_share_nothing_else() {
     for pod in &pods {
         // The source address is preserved, except when a pod reaches itself. Without source NAT, that reply would
         // bypass the Service.
-        let url = format!("http://{one}/cgi-bin/who");
+        let url = format!("http://{entry}/cgi-bin/who");
         let seen = curl(pod.command("curl"), &[&url]).output();
         let seen = seen.map(|seen| plain(&seen) == pod.address);
         assert_eq!(seen, Ok(pod.name != "p1"), "{}", pod.name);

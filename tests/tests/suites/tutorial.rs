@@ -29,7 +29,9 @@ fn the_tutorial_works_as_written() {
                 session.start_cluster(&script, &shown);
             }
             Step::Run { script, .. } if script.starts_with("skiff ui") => session.open_ui(&script),
-            Step::Run { script, shown } if DIAGNOSES.iter().any(|one| script.starts_with(one)) => {
+            Step::Run { script, shown }
+                if DIAGNOSES.iter().any(|prefix| script.starts_with(prefix)) =>
+            {
                 let failing = format!("code=0; {} || code=$?; [ $code = 2 ]\n", script.trim_end());
                 wait::until(&script, UP_MAX, || session.run(&failing, &shown));
             }

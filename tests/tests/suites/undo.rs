@@ -26,7 +26,7 @@ fn says(said: &CommandOutput, code: i32, all: &[&str]) {
 
 /// The objects in a namespace, after the namespace itself.
 fn within(namespace: &str, mut objects: Vec<Value>) -> Vec<Value> {
-    objects.iter_mut().for_each(|one| one["metadata"]["namespace"] = namespace.into());
+    objects.iter_mut().for_each(|object| object["metadata"]["namespace"] = namespace.into());
     objects.insert(
         0,
         json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}),
@@ -60,15 +60,15 @@ fn specs(cluster: &Cluster, namespace: &str) -> BTreeMap<String, Value> {
         ("api", "secrets"),
         ("api", "resourcequotas"),
     ] {
-        for one in items(&api.get(&format!("/{group}/v1/namespaces/{namespace}/{kind}")))
-            .filter(|one| one["metadata"]["name"] != "kube-root-ca.crt")
+        for object in items(&api.get(&format!("/{group}/v1/namespaces/{namespace}/{kind}")))
+            .filter(|object| object["metadata"]["name"] != "kube-root-ca.crt")
         {
-            let meta = &one["metadata"];
+            let meta = &object["metadata"];
             all.insert(
                 format!("{kind}/{}", meta["name"]),
                 json!([
-                    one["spec"],
-                    one["data"],
+                    object["spec"],
+                    object["data"],
                     meta["labels"],
                     meta["annotations"]["kubectl.kubernetes.io/last-applied-configuration"]
                 ]),
@@ -93,7 +93,7 @@ fn undo_random_sequences(seeds: std::ops::Range<u64>) {
             let mut app = given::deployment(name, number, given::FOREVER);
             app["spec"]["template"]["spec"]["containers"][0]["env"] = (0..4)
                 .filter(|_| below(2) == 0)
-                .map(|one| json!({"name": format!("V{one}"), "value": number.to_string()}))
+                .map(|index| json!({"name": format!("V{index}"), "value": number.to_string()}))
                 .collect();
             let service = object(
                 "v1",
@@ -160,7 +160,7 @@ fn an_undo_is_atomic_and_survives_a_leader_change_and_a_damaged_journal_stops_no
     let (created, then) = (last_id(&cluster), time(&cluster));
     let kubectl = skiff_tests::kubectl::Kubectl::all(&cluster.kubeconfig())
         .into_iter()
-        .max_by_key(|one| one.minor)
+        .max_by_key(|kubectl| kubectl.minor)
         .unwrap();
     kubectl.run(&format!("apply -f {}", cluster.manifest(&version(2, "new")))).ok();
     let applied = last_id(&cluster);

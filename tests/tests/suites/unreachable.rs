@@ -103,8 +103,8 @@ impl Fixture {
     fn all_is_as_before(&self) {
         wait::until("the replacements are gone", TIDY_MAX, || {
             let now = running(&self.world);
-            let same = |one: &(&String, &String)| now.get(one.0) == Some(one.1);
-            let lost: Vec<_> = self.before.iter().filter(|one| !same(one)).collect();
+            let same = |pod: &(&String, &String)| now.get(pod.0) == Some(pod.1);
+            let lost: Vec<_> = self.before.iter().filter(|pod| !same(pod)).collect();
             assert_eq!(lost, [], "stopped or started anew");
             let pods = self.world.cluster.pods("default", "");
             let whole = now.len() == self.before.len() && pods.len() == REPLICAS as usize + NODES;

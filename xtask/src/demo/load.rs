@@ -129,7 +129,7 @@ mod tests {
         let all_well = "99999 requests, 0 failed (0.00 %), the slowest took 3 ms";
         assert_eq!(account.summary(), all_well);
         account.record(Duration::from_millis(7), Err("503".to_owned()));
-        let one = "100000 requests, 1 failed (0.01 %), the slowest took 7 ms; last error: 503";
-        assert_eq!(account.summary(), one);
+        let single = "100000 requests, 1 failed (0.01 %), the slowest took 7 ms; last error: 503";
+        assert_eq!(account.summary(), single);
     }
 }

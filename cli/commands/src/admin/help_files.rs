@@ -43,5 +43,5 @@ fn write_pages(command: &Command, directory: &Path) -> io::Result<()> {
 }
 
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|one| !one.is_hide_set())
+    command.get_subcommands().filter(|command| !command.is_hide_set())
 }

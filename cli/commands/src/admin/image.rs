@@ -100,9 +100,9 @@ async fn load(client: &Client, image: &str, args: &LoadArgs) -> Result<(), CliEr
 /// Sends each image of an archive. Returns one result for each node.
 async fn send_layers(sender: &Sender<'_>, saved: &Saved) -> Result<Deliveries, CliError> {
     let runnable: Vec<_> =
-        saved.records.iter().filter(|one| sender.check_platform(one).is_ok()).collect();
+        saved.records.iter().filter(|record| sender.check_platform(record).is_ok()).collect();
     for record in &saved.records {
-        if runnable.iter().all(|one| one.name != record.name) {
+        if runnable.iter().all(|other| other.name != record.name) {
             sender.check_platform(record)?;
         }
     }
@@ -111,8 +111,8 @@ async fn send_layers(sender: &Sender<'_>, saved: &Saved) -> Result<Deliveries, C
         let Deliveries { nodes, skipped } = sender.send(saved, record).await?;
         all.skipped = skipped;
         for Delivery { node, outcome } in nodes {
-            let earlier = all.nodes.iter_mut().find(|one| one.node == node);
-            match (earlier.map(|one| &mut one.outcome), outcome) {
+            let earlier = all.nodes.iter_mut().find(|delivery| delivery.node == node);
+            match (earlier.map(|delivery| &mut delivery.outcome), outcome) {
                 (None, outcome) => all.nodes.push(Delivery { node, outcome }),
                 (Some(Outcome::Images(names)), Outcome::Images(more)) => names.extend(more),
                 (Some(Outcome::Error(_)), _) => {}

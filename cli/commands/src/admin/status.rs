@@ -89,8 +89,8 @@ fn heading(finding: &Finding, now: Millis) -> String {
 fn screen(report: &Status, all: bool, now: Millis) -> String {
     let mut blocks: Vec<_> =
         report.headline("the part of the cluster that was checked").into_iter().collect();
-    let mut findings = report.findings.iter().map(|one| &one.finding);
-    let problems = findings.clone().filter(|one| one.is_problem()).count();
+    let mut findings = report.findings.iter().map(|entry| &entry.finding);
+    let problems = findings.clone().filter(|finding| finding.is_problem()).count();
     let detailed = if all { report.findings.len() } else { problems.min(DETAILED) };
     for finding in findings.by_ref().take(detailed) {
         blocks.push(format!(
@@ -101,7 +101,7 @@ fn screen(report: &Status, all: bool, now: Millis) -> String {
         ));
     }
     let mut brief: Vec<String> =
-        findings.by_ref().take(BRIEF).map(|one| heading(one, now)).collect();
+        findings.by_ref().take(BRIEF).map(|finding| heading(finding, now)).collect();
     match findings.count() + report.omitted {
         0 if brief.is_empty() => {}
         0 => brief.push("For details: skiff status --all".to_owned()),

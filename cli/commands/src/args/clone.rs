@@ -96,7 +96,8 @@ mod tests {
             (": true", None),
         ];
         for (text, expected) in cases {
-            let found = check(text).map(|one| format!("{} {}", one.target, one.command.join("|")));
+            let found =
+                check(text).map(|check| format!("{} {}", check.target, check.command.join("|")));
             assert_eq!(found.ok().as_deref(), expected, "{text}");
         }
     }

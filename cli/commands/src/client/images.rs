@@ -56,7 +56,7 @@ pub(crate) fn temporary() -> Result<File, CliError> {
 
 /// Whether any node has succeeded.
 pub(crate) fn has_arrived(deliveries: &Deliveries) -> bool {
-    deliveries.nodes.iter().any(|one| matches!(one.outcome, Outcome::Images(_)))
+    deliveries.nodes.iter().any(|delivery| matches!(delivery.outcome, Outcome::Images(_)))
 }
 
 /// Sends images to some nodes.
@@ -158,8 +158,9 @@ impl Sender<'_> {
         body: Chunks,
         total: Option<u64>,
     ) -> Result<Deliveries, CliError> {
-        let good = earlier.nodes.extract_if(.., |one| matches!(one.outcome, Outcome::Images(_)));
-        let nodes = &good.map(|one| one.node).collect::<Vec<_>>();
+        let good =
+            earlier.nodes.extract_if(.., |delivery| matches!(delivery.outcome, Outcome::Images(_)));
+        let nodes = &good.map(|delivery| delivery.node).collect::<Vec<_>>();
         if earlier.nodes.is_empty() {
             return self.upload(request, body, total).await;
         }

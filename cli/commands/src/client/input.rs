@@ -36,14 +36,15 @@ pub struct Manifest {
 pub async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>, CliError> {
     let mut documents = read_documents(files)?;
     documents.iter_mut().for_each(to_stored_version);
-    let is_definition = |one: &&Document| one.known_kind() == Some(Kind::CustomResourceDefinition);
+    let is_definition =
+        |document: &&Document| document.known_kind() == Some(Kind::CustomResourceDefinition);
     for definition in documents.iter().filter(is_definition) {
         discover::register_definition(CustomResourceDefinition::of(&definition.value));
     }
-    if documents.iter().any(|one| one.known_kind().is_none()) {
+    if documents.iter().any(|document| document.known_kind().is_none()) {
         discover::fetch_kinds(cluster).await?;
     }
-    documents.into_iter().map(|one| resolve(cluster, one)).collect()
+    documents.into_iter().map(|document| resolve(cluster, document)).collect()
 }
 
 /// Converts an `autoscaling/v1` HorizontalPodAutoscaler to `autoscaling/v2`, because this client uses only one version
@@ -195,7 +196,8 @@ impl Manifest {
     fn hints(&self, status: &Status) -> Vec<String> {
         let mut causes = status.details.iter().flat_map(|details| &details.causes);
         // Only the server knows the types of a custom resource.
-        if self.key.kind.is_custom() && causes.any(|one| one.reason == "FieldValueTypeInvalid") {
+        if self.key.kind.is_custom() && causes.any(|cause| cause.reason == "FieldValueTypeInvalid")
+        {
             let hint =
                 "a string such as 80, yes or 0400 needs quotes; a number or a boolean has none";
             return vec![hint.to_owned()];

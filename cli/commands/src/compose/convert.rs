@@ -135,7 +135,9 @@ struct Shared<'r> {
 impl Shared<'_> {
     /// Whether a service waits for the service `name` to reach this state.
     fn is_awaited(&self, name: &str, until: Until) -> bool {
-        self.dependencies.iter().any(|one| one.name == name && one.until == until)
+        self.dependencies
+            .iter()
+            .any(|dependency| dependency.name == name && dependency.until == until)
     }
 }
 
@@ -370,7 +372,9 @@ fn add_implied_dependencies(service: &Fields<'_>, after: &mut Vec<Dependency>) {
 fn sort_by_dependencies<'r>(mut drafts: Vec<Draft<'r>>, remarks: &Diagnostics) -> Vec<Draft<'r>> {
     let (mut sorted, mut placed) = (Vec::new(), BTreeSet::new());
     while !drafts.is_empty() {
-        let is_free = |draft: &Draft<'_>| draft.after.iter().all(|one| placed.contains(&one.name));
+        let is_free = |draft: &Draft<'_>| {
+            draft.after.iter().all(|dependency| placed.contains(&dependency.name))
+        };
         let Some(next) = drafts.iter().position(is_free) else {
             let names: Vec<&str> = drafts.iter().map(|draft| draft.name.as_str()).collect();
             let text = format!("dependency cycle among {}", names.join(", "));

@@ -42,7 +42,7 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
             _ => Variables::new(),
         };
         variables.extend(given.clone());
-        let inherited = basis.inherited().map(|one| one.migrate.clone());
+        let inherited = basis.inherited().map(|release| release.migrate.clone());
         let migrate = args.migrate.clone().or(inherited).unwrap_or_default();
         if args.migrate.is_none() {
             warn_of_dropped_migration(basis, &migrate);
@@ -60,7 +60,9 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
 /// A failed release's flags are not kept, and a user who has fixed its migration may not know that.
 fn warn_of_dropped_migration(basis: &Basis, used: &str) {
     let mut attempts = basis.record.attempts();
-    if let Some(failed) = attempts.find(|one| !one.migrate.is_empty() && one.migrate != used) {
+    if let Some(failed) =
+        attempts.find(|release| !release.migrate.is_empty() && release.migrate != used)
+    {
         print::warning(&format!(
             "release {} has failed, so its --migrate {:?} does not run; pass the flag again to keep it",
             failed.number, failed.migrate

@@ -152,10 +152,12 @@ async fn confirm_purge(
     args: &DownArgs,
 ) -> Result<BTreeSet<String>, CliError> {
     // A user who cannot purge must not delete the claims first.
-    let one = Request::get(collection_path(Kind::PersistentVolume, None)).query("limit", "1");
-    cluster.client.bytes(one).await?;
+    let request = Request::get(collection_path(Kind::PersistentVolume, None)).query("limit", "1");
+    cluster.client.bytes(request).await?;
     let mut claims = project.former_claims().await?;
-    for (key, _) in existing.iter().filter(|(_, one)| !json::annotation(one, EXTERNAL).is_empty()) {
+    for (key, _) in
+        existing.iter().filter(|(_, object)| !json::annotation(object, EXTERNAL).is_empty())
+    {
         claims.remove(&*key.name);
     }
     let names = claims.iter().map(String::as_str).collect::<Vec<_>>().join(", ");

@@ -348,6 +348,6 @@ fn one_or_many(value: Option<&Value>) -> &[Value] {
     match value {
         None | Some(Value::Null) => &[],
         Some(Value::Array(items)) => items,
-        Some(one) => std::slice::from_ref(one),
+        Some(item) => std::slice::from_ref(item),
     }
 }

@@ -71,8 +71,9 @@ pub(super) fn desired(id: &ProjectName, namespace: &str, objects: &[Value]) -> V
 pub(super) fn annotate_hashes(conversion: &mut Conversion) {
     let mut workloads = std::collections::BTreeMap::new();
     for step in &mut conversion.steps {
-        let restarting = step.after.iter().filter(|one| one.restarts);
-        let dependencies: Vec<_> = restarting.filter_map(|one| workloads.get(&one.name)).collect();
+        let restarting = step.after.iter().filter(|dependency| dependency.restarts);
+        let dependencies: Vec<_> =
+            restarting.filter_map(|dependency| workloads.get(&dependency.name)).collect();
         if let Some(workload) = step.unit.objects.first_mut() {
             annotate_hash(Workload::of_mut(workload), &conversion.shared, &dependencies);
             workloads.insert(step.unit.name.clone(), pod(workload).clone());
@@ -125,10 +126,10 @@ mod tests {
             workload["spec"]["template"]["metadata"]["annotations"][FILES].clone()
         };
         let own = json!({"name": "v", "configMap": {"name": "a"}});
-        let one = mark("1", own.clone());
-        assert!(one.is_string());
-        assert_eq!(mark("1", own.clone()), one);
-        assert_ne!(mark("2", own), one);
+        let first = mark("1", own.clone());
+        assert!(first.is_string());
+        assert_eq!(mark("1", own.clone()), first);
+        assert_ne!(mark("2", own), first);
         assert!(mark("1", json!({"name": "v", "emptyDir": {}})).is_null());
     }
 }

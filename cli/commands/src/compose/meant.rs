@@ -130,8 +130,9 @@ async fn ingress(cluster: &Cluster, host: &str) -> Option<Key> {
     if !cluster.namespace_named {
         scopes.extend([super::namespace(&ProjectArgs::default()), None]);
     }
-    let has_host =
-        |one: &&Value| Route::of(one).hosts.iter().any(|own| own.eq_ignore_ascii_case(host));
+    let has_host = |ingress: &&Value| {
+        Route::of(ingress).hosts.iter().any(|own| own.eq_ignore_ascii_case(host))
+    };
     for scope in scopes {
         let all = ListOptions::default();
         let listed = cluster.list(Kind::Ingress, scope.as_deref(), &all).await;

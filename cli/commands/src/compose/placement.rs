@@ -64,7 +64,7 @@ impl HostData {
         let (client, options) = (&cluster.client, WriteOptions::default());
         let old = client.get_opt::<Value>(&key).await?;
         let mut directories = self.directories.clone();
-        directories.extend(old.iter().flat_map(|one| recorded(ConfigMap::of(one))));
+        directories.extend(old.iter().flat_map(|record| recorded(ConfigMap::of(record))));
         let new = json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": name, "labels": {RECORD: text::label(&project.name)}},
             "data": {"node": node, "directories": directories.into_iter().collect::<Vec<_>>().join(",")}});

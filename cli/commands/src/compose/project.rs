@@ -157,8 +157,11 @@ impl Project {
     /// Like [`Self::convert`], but prints only if there is an error.
     pub(super) fn check(&self, target: &Destination) -> Result<Conversion, CliError> {
         let (conversion, remarks) = self.try_convert(target);
-        let has_error =
-            self.remarks.iter().chain(&remarks).any(|one| one.severity == Severity::Error);
+        let has_error = self
+            .remarks
+            .iter()
+            .chain(&remarks)
+            .any(|diagnostic| diagnostic.severity == Severity::Error);
         if has_error { self.convert(target) } else { Ok(conversion) }
     }
 

@@ -17,10 +17,10 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     let cluster = connect::connect(&super::in_namespace(connection, &ProjectArgs::default()))?;
     let project = find(&cluster, args.project_name.as_deref()).await?;
     let mut record = project.releases().await?;
-    let current = record.current().map(|one| one.number);
+    let current = record.current().map(|release| release.number);
     let state = project.standing(&record).await?;
     if let Some(number) = args.number {
-        record.items.retain(|one| one.number == number);
+        record.items.retain(|release| release.number == number);
         if record.items.is_empty() {
             let name = &project.name;
             return Err(CliError::Usage(format!("project {name} has no release {number}")));
@@ -29,11 +29,11 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     // Only who may release the project can ask.
     let points = project.restore_points().await.ok();
     let has_point =
-        |release: &Release| points.iter().flatten().any(|one| one.before == release.into());
+        |release: &Release| points.iter().flatten().any(|point| point.before == release.into());
     if let Some(format) = args.output {
-        let with_points = record.items.iter().filter(|one| has_point(one));
+        let with_points = record.items.iter().filter(|release| has_point(release));
         let with_points =
-            points.is_some().then(|| with_points.map(|one| one.number).collect::<Vec<_>>());
+            points.is_some().then(|| with_points.map(|release| release.number).collect::<Vec<_>>());
         let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
         return print::document(format, &document);
     }
@@ -53,8 +53,8 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     let numbers = record
         .items
         .iter()
-        .filter(|one| has_point(one))
-        .map(|one| one.number.to_string())
+        .filter(|release| has_point(release))
+        .map(|release| release.number.to_string())
         .collect::<Vec<_>>()
         .join(", ");
     if !numbers.is_empty() {

@@ -375,7 +375,7 @@ impl Prepared<'_> {
             ..*cluster
         };
         let live = &attempt.basis().live;
-        let wanted = self.target.objects().map(|one| &one.value);
+        let wanted = self.target.objects().map(|desired| &desired.value);
         let objects = wanted.chain(live.iter().map(|(_, object)| object));
         let data = HostData::of(objects, &cluster.namespace);
         data.record(&guarded, &self.project.id).await?;

@@ -237,21 +237,21 @@ fn is_unanswered(error: &skiff_client::ClientError) -> bool {
 fn data_warnings(volumes: &[Value], node: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut local = Vec::new();
-    for one in volumes {
-        let is_bound = PersistentVolume::of(one).status().phase() == "Bound";
+    for volume in volumes {
+        let is_bound = PersistentVolume::of(volume).status().phase() == "Bound";
         if !is_bound {
             continue;
         }
-        let Some(claim) = volume::claim_ref(one) else {
+        let Some(claim) = volume::claim_ref(volume) else {
             continue;
         };
         let claim = name_of(&claim);
-        match Record::of(one) {
+        match Record::of(volume) {
             Some(record) if record.healthy().eq([node]) => warnings.push(format!(
                 "{node} has the only in-sync copy of claim {claim}; keep it running until `skiff volume ls` shows the claim as in sync"
             )),
-            None if json::annotation(one, skiff_engine::policy::anonymous::EMPTY) == "true" => {}
-            None if volume::node(one) == Some(node) => local.push(claim),
+            None if json::annotation(volume, skiff_engine::policy::anonymous::EMPTY) == "true" => {}
+            None if volume::node(volume) == Some(node) => local.push(claim),
             Some(_) | None => {}
         }
     }

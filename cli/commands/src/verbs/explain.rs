@@ -22,7 +22,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &ExplainArgs) -> Result<(), Cli
     let document: Value = cluster.client.json(request).await?;
     let own = json!({"group": info.group, "version": info.version, "kind": info.name});
     let mut schemas = entries(&document, "/components/schemas").map(|(_, schema)| schema);
-    let found = schemas.find(|one| items(one, "/x-kubernetes-group-version-kind").contains(&own));
+    let found =
+        schemas.find(|schema| items(schema, "/x-kubernetes-group-version-kind").contains(&own));
     let mut schema = found.ok_or_else(|| CliError::UnknownKind(info.qualified()))?;
     let mut heading = String::new();
     for name in path {
@@ -74,7 +75,7 @@ fn fields(
 ) -> Result<(), CliError> {
     for (name, field) in entries(object, "/properties") {
         let (of, inner) = unwrapped(document, field);
-        let is_required = items(object, "/required").iter().any(|one| one == name);
+        let is_required = items(object, "/required").iter().any(|required| required == name);
         let mark = if is_required { " -required-" } else { "" };
         print::line(&format!("{}{name}\t<{of}>{mark}", "  ".repeat(depth)))?;
         if !args.recursive {

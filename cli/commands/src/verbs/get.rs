@@ -184,12 +184,12 @@ impl View<'_> {
         let mut found = Vec::new();
         for target in targets {
             if target.names.is_empty() {
-                let one = std::slice::from_ref(target);
-                found.extend(resource::fetch(self.cluster, one, &self.filter).await?);
+                let only_target = std::slice::from_ref(target);
+                found.extend(resource::fetch(self.cluster, only_target, &self.filter).await?);
             }
             for name in &target.names {
-                let one = Selection { kind: target.kind, names: vec![name.clone()] };
-                match resource::fetch(self.cluster, &[one], &self.filter).await {
+                let selection = Selection { kind: target.kind, names: vec![name.clone()] };
+                match resource::fetch(self.cluster, &[selection], &self.filter).await {
                     Ok(objects) => found.extend(objects),
                     Err(CliError::Client(error)) => self.report_not_found(error, &mut outcome)?,
                     Err(error) => return Err(error),

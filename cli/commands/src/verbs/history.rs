@@ -103,16 +103,22 @@ async fn commands(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError>
         return print::document(format, &json!({"items": items}));
     }
     let mut table = Table::new(&["ID", "TIME", "USER", "COMMAND", "OBJECTS"]);
-    for one in items.into_iter().take(COMMANDS_SHOWN).rev() {
-        let undoes = one.undoes.map(|id| format!(" {id}")).unwrap_or_default();
+    for command in items.into_iter().take(COMMANDS_SHOWN).rev() {
+        let undoes = command.undoes.map(|id| format!(" {id}")).unwrap_or_default();
         let program =
-            format!("{}{undoes}{}", one.program, if one.undone { " (undone)" } else { "" });
-        let mut objects: Vec<_> = one.objects.iter().take(2).map(ToString::to_string).collect();
-        let more = one.objects.len() + one.more_objects - objects.len();
+            format!("{}{undoes}{}", command.program, if command.undone { " (undone)" } else { "" });
+        let mut objects: Vec<_> = command.objects.iter().take(2).map(ToString::to_string).collect();
+        let more = command.objects.len() + command.more_objects - objects.len();
         if more > 0 {
             objects.push(format!("{more} more"));
         }
-        table.row(vec![one.id.to_string(), one.time, one.user, program, objects.join(", ")]);
+        table.row(vec![
+            command.id.to_string(),
+            command.time,
+            command.user,
+            program,
+            objects.join(", "),
+        ]);
     }
     print::table(&table, "The journal has no command that you may see")
 }

@@ -106,8 +106,8 @@ async fn without_pods(
     if pods.is_empty() {
         return Err(error);
     }
-    for one in pods.iter().filter(|_| !args.deleted) {
-        let (name, node) = (&one.pod.name, &one.pod.node);
+    for pod in pods.iter().filter(|_| !args.deleted) {
+        let (name, node) = (&pod.pod.name, &pod.pod.node);
         print::note(&format!(
             "pod/{name} was deleted; showing the last lines that node {node} kept"
         ));

@@ -117,8 +117,11 @@ pub(crate) fn show(plan: &Plan, format: Option<VersionFormat>) -> Result<(), Cli
     let mut lines: Vec<_> = plan
         .undoes
         .iter()
-        .map(|one| {
-            format!("Undo command {}: {}, by {} at {}\n", one.id, one.program, one.user, one.time)
+        .map(|command| {
+            format!(
+                "Undo command {}: {}, by {} at {}\n",
+                command.id, command.program, command.user, command.time
+            )
         })
         .collect();
     for change in &plan.changes {

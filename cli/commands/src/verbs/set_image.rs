@@ -24,7 +24,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &SetCommand) -> Result<(), CliE
         .filter_map(|item| item.split_once('='))
         .map(|(container, image)| Image { container, image })
         .collect::<Vec<_>>();
-    let is_incomplete = |one: &Image<'_>| one.container.is_empty() || one.image.is_empty();
+    let is_incomplete = |image: &Image<'_>| image.container.is_empty() || image.image.is_empty();
     if images.is_empty() || images.iter().any(is_incomplete) {
         return Err(CliError::usage("specify the images as CONTAINER=IMAGE"));
     }

@@ -99,7 +99,7 @@ fn nodes(nodes: &[Value], measured: &[Value]) -> Rows {
     let percent = |used: i64, all: i64| format!("{}%", used.saturating_mul(100) / all.max(1));
     let rows = nodes.iter().map(|node| {
         let name = json::name(node).to_owned();
-        let Some(found) = measured.iter().find(|one| json::name(one) == name) else {
+        let Some(found) = measured.iter().find(|node| json::name(node) == name) else {
             let unknown = vec!["<unknown>".to_owned(); 4];
             return ((0, 0), [vec![name], unknown].concat());
         };
@@ -115,7 +115,7 @@ fn nodes(nodes: &[Value], measured: &[Value]) -> Rows {
 
 fn sum(all: &[Value], pointer: &str) -> Amounts {
     let (mut cpu, mut memory): Amounts = (0, 0);
-    for of in all.iter().map(|one| json::at(one, pointer)) {
+    for of in all.iter().map(|item| json::at(item, pointer)) {
         cpu = cpu.saturating_add(quantity::millicores(json::text(of, "/cpu")).unwrap_or(0));
         memory = memory.saturating_add(quantity::units(json::text(of, "/memory")).unwrap_or(0));
     }

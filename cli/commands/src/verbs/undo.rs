@@ -47,7 +47,9 @@ fn check_plan(
     }
     // Nobody has seen which command is the last one: after a failed apply, it is the one before.
     let is_unseen = args.yes && args.subject.is_empty();
-    if is_unseen && let Some(change) = plan.changes.iter().find(|one| may_delete_claim(plan, one)) {
+    if is_unseen
+        && let Some(change) = plan.changes.iter().find(|change| may_delete_claim(plan, change))
+    {
         return Err(CliError::Usage(format!(
             "nothing was undone: undoing command {id} deletes {}, which --yes confirms only with an ID; run `skiff undo {id} --yes`",
             change.object

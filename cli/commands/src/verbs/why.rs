@@ -49,7 +49,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
         Some(format) => print::document(format, &serde_json::json!(found)),
         None => print::text(&screen(&found)),
     };
-    match found.problems.iter().find_map(|one| one.repair.as_ref()) {
+    match found.problems.iter().find_map(|problem| problem.repair.as_ref()) {
         _ if found.healthy => printed,
         Some(repair) if args.fix => {
             printed?;
@@ -99,7 +99,11 @@ pub(crate) fn screen(found: &Explanation) -> String {
     blocks.extend(found.headline().map(|line| line + "\n"));
     blocks.push(labelled(
         "Also:",
-        found.problems.iter().skip(DETAILED).map(|one| format!("{}: {}", one.object, one.summary)),
+        found
+            .problems
+            .iter()
+            .skip(DETAILED)
+            .map(|problem| format!("{}: {}", problem.object, problem.summary)),
     ));
     blocks.push(
         labelled("Not checked:", found.unchecked.clone())
@@ -119,20 +123,23 @@ fn lead(problem: &Problem) -> String {
 }
 
 fn detailed(problem: &Problem) -> String {
-    let chain: Vec<_> =
-        problem.chain.iter().map(|one| format!("{} {}", one.kind, one.name)).collect();
-    let change = problem.last_change.iter().flat_map(|one| {
+    let chain: Vec<_> = problem
+        .chain
+        .iter()
+        .map(|reference| format!("{} {}", reference.kind, reference.name))
+        .collect();
+    let change = problem.last_change.iter().flat_map(|edit| {
         let heading = format!(
             "{} {}d {} {} ago with {} (revision {})",
-            one.user,
-            one.action.word(),
-            one.object,
-            age::since(&one.time, age::now()),
-            one.program,
-            one.revision
+            edit.user,
+            edit.action.word(),
+            edit.object,
+            age::since(&edit.time, age::now()),
+            edit.program,
+            edit.revision
         );
         std::iter::once(heading)
-            .chain(one.fields.iter().take(FIELDS_SHOWN).map(ToString::to_string))
+            .chain(edit.fields.iter().take(FIELDS_SHOWN).map(ToString::to_string))
     });
     [
         lead(problem),
@@ -147,7 +154,7 @@ fn detailed(problem: &Problem) -> String {
         labelled("Fix:", [problem.fix.clone()]),
         labelled(
             "If so:",
-            problem.guess.iter().map(|one| one.fix.clone()).filter(|fix| !fix.is_empty()),
+            problem.guess.iter().map(|problem| problem.fix.clone()).filter(|fix| !fix.is_empty()),
         ),
         labelled("With --fix:", problem.repair.iter().map(Repair::headline)),
         labelled("Manual:", [manual_entry(problem.cause)]),

@@ -136,8 +136,8 @@ pub(super) async fn services(
 /// With a hook any address may work, and without an agent another machine holds it.
 fn virtual_ip(services: &[Service], subnets: Option<&[(Ipv4Addr, u8)]>) -> Option<Check> {
     let setting = |role, key: &str| {
-        let service = services.iter().find(|one| one.role == role);
-        service.map(|one| one.settings.get(key))
+        let service = services.iter().find(|service| service.role == role);
+        service.map(|service| service.settings.get(key))
     };
     let address: Ipv4Addr = setting(Role::Server, "virtual-ip")??.trim().parse().ok()?;
     if setting(Role::Agent, "address-hook")?.is_some() {
@@ -295,7 +295,7 @@ fn cgroups() -> Check {
     let root = Path::new("/sys/fs/cgroup");
     let unified = fs::read_to_string(root.join("cgroup.controllers")).ok();
     let has = |name: &&str| match &unified {
-        Some(listed) => listed.split_whitespace().any(|one| one == *name),
+        Some(listed) => listed.split_whitespace().any(|word| word == *name),
         // The directory alone may be an unused mount point.
         None => root.join(name).join("cgroup.procs").exists(),
     };

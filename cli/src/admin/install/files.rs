@@ -87,7 +87,7 @@ pub(super) fn write_settings(service: &Service, existing: &Existing) -> Result<R
         write(&token_file, format!("{token}\n").as_bytes(), 0o600)?;
         settings.set("token-file", token_file.to_string_lossy());
     }
-    let variables = existing.running.iter().flat_map(|one| &one.environment);
+    let variables = existing.running.iter().flat_map(|running| &running.environment);
     let lines: String =
         variables.map(|(name, value)| format!("{name}={}\n", print::quote(value))).collect();
     if !lines.is_empty() {

@@ -73,7 +73,7 @@ pub(crate) async fn run(args: &UninstallArgs) -> Result<(), CliError> {
     if fs::read_link(command).is_ok_and(|target| target.starts_with(layout::LIB)) {
         files::remove(command)?;
     }
-    let is_server = services.iter().any(|one| one.role == Role::Server);
+    let is_server = services.iter().any(|service| service.role == Role::Server);
     report(args, is_server, &shown)
 }
 
@@ -200,7 +200,7 @@ async fn remove_pods(agent: &Service, docker: Option<DockerRuntime>) -> Result<(
     };
     let (own, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_own);
     // What this cannot stop, the removal kills.
-    cleanup::halt(&own.iter().filter_map(|one| one.note.clone()).collect::<Vec<_>>()).await;
+    cleanup::halt(&own.iter().filter_map(|agent| agent.note.clone()).collect::<Vec<_>>()).await;
     cleanup::remove(&own, &others).await.map_err(incomplete)?;
     if !others.is_empty() {
         print::note("Other agents have resources on this machine; see `skiff node clean`");
@@ -254,7 +254,7 @@ fn remove_data(directory: &Path) -> Result<(), CliError> {
 /// Why deleting a directory could delete more than Skiff's data. `mounts` is the text of `/proc/self/mounts`.
 fn reason_to_keep(directory: &Path, mounts: &str) -> Option<String> {
     let is_home = directory.parent() == Some(Path::new("/home"));
-    if is_home || SYSTEM.split(' ').any(|one| directory == Path::new(one)) {
+    if is_home || SYSTEM.split(' ').any(|part| directory == Path::new(part)) {
         return Some("is a directory of the system".to_owned());
     }
     let mut points = mounts

@@ -217,8 +217,10 @@ fn render(role: Role, settings: &Settings, wanted: impl Fn(&String) -> bool) -> 
     let lines = entries.map(|(key, values)| {
         let arg = find(&command, key);
         let value = match values.as_slice() {
-            [one] if arg.is_some_and(is_switch) && (one == ON || one == OFF) => json!(one == ON),
-            [one] if !arg.is_some_and(is_list) => json!(one),
+            [value] if arg.is_some_and(is_switch) && (value == ON || value == OFF) => {
+                json!(value == ON)
+            }
+            [value] if !arg.is_some_and(is_list) => json!(value),
             _ => json!(values),
         };
         manifest::to_yaml(&json!({ key.as_str(): value }))

@@ -76,7 +76,7 @@ fn markdown(text: &str) -> Lines {
     for (index, part) in text.split("```").enumerate() {
         if index % 2 == 0 {
             let paragraphs = part.split("\n\n");
-            lines.extend(paragraphs.flat_map(|one| spans(&one.replace('\n', " "))));
+            lines.extend(paragraphs.flat_map(|paragraph| spans(&paragraph.replace('\n', " "))));
             continue;
         }
         lines.extend(match part.split_once('\n').unwrap_or_default() {
@@ -115,7 +115,9 @@ fn is_placeholder(word: &str) -> bool {
     let mut parts = word.split(|letter: char| !letter.is_ascii_alphanumeric());
     is_variable(word)
         || word.starts_with('<')
-        || parts.any(|part| !part.is_empty() && part.chars().all(|one| one.is_ascii_uppercase()))
+        || parts.any(|part| {
+            !part.is_empty() && part.chars().all(|character| character.is_ascii_uppercase())
+        })
 }
 
 /// Makes the argument that errors show as `shown`, such as `--to <TIME>` or `[ROLE]`, accept any value.
@@ -124,7 +126,7 @@ fn relax(command: Command, shown: &str) -> Command {
     let is_named = |arg: &Arg| {
         let value_name = arg.get_value_names().and_then(<[_]>::first);
         arg.get_action().takes_values()
-            && arg.get_long().or(value_name.map(|one| one.as_str())) == name
+            && arg.get_long().or(value_name.map(|str| str.as_str())) == name
     };
     command
         .mut_args(
@@ -200,7 +202,7 @@ fn files(path: &Path) -> Vec<PathBuf> {
         return Vec::new();
     }
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().flat_map(|one| files(&one.path())).collect(),
+        Ok(entries) => entries.flatten().flat_map(|entry| files(&entry.path())).collect(),
         Err(_) => vec![path.to_owned()],
     }
 }
@@ -225,7 +227,7 @@ fn assert_valid(places: &str, least: usize, extract: impl Fn(&Path, &str) -> Lin
 }
 
 fn extension(path: &Path) -> &str {
-    path.extension().and_then(|one| one.to_str()).unwrap_or_default()
+    path.extension().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
 #[test]

@@ -13,7 +13,7 @@ const EXAMPLE_MAX: usize = 98;
 /// Every visible command below `command`, with its path.
 fn walk<'a>(command: &'a Command, parent: &str) -> Vec<(String, &'a Command)> {
     let mut all = Vec::new();
-    for below in command.get_subcommands().filter(|one| !one.is_hide_set()) {
+    for below in command.get_subcommands().filter(|command| !command.is_hide_set()) {
         let path = format!("{parent} {}", below.get_name());
         all.push((path.trim_start().to_owned(), below));
         all.extend(walk(below, &path));
@@ -33,8 +33,11 @@ fn help(line: &str) -> String {
 #[test]
 fn every_visible_command_is_in_exactly_one_group() {
     let root = definition();
-    let mut visible: Vec<_> =
-        root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
+    let mut visible: Vec<_> = root
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+        .map(Command::get_name)
+        .collect();
     let mut grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
     visible.sort_unstable();
     grouped.sort_unstable();
@@ -63,7 +66,8 @@ fn every_command_shows_examples_and_each_that_runs_has_its_own() {
             runnable.push(path);
         }
     }
-    let mut described: Vec<_> = EXAMPLES.iter().filter_map(|one| one.lines().next()).collect();
+    let mut described: Vec<_> =
+        EXAMPLES.iter().filter_map(|example| example.lines().next()).collect();
     runnable.sort_unstable();
     described.sort_unstable();
     assert_eq!(described, runnable);
@@ -83,7 +87,8 @@ fn every_example_parses_and_names_its_own_command() {
             let words = shell::invocations(line).remove(0);
             let parsed = root.clone().try_get_matches_from(words);
             let matches = parsed.unwrap_or_else(|error| panic!("{line}: {error}"));
-            let levels = std::iter::successors(matches.subcommand(), |(_, one)| one.subcommand());
+            let levels =
+                std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
             let names: Vec<_> = levels.map(|(name, _)| name).collect();
             assert_eq!(names.join(" "), path, "{line}");
         }

@@ -28,7 +28,7 @@ fn of_skiff(words: &[String]) -> Vec<Vec<String>> {
         [first, rest @ ..] if first == "ssh" => {
             // ssh joins its arguments, and the remote shell splits them again.
             let starts = |word: &str| {
-                word.split(' ').next().is_some_and(|one| one == "sudo" || is_skiff(one))
+                word.split(' ').next().is_some_and(|part| part == "sudo" || is_skiff(part))
             };
             let remote = rest.iter().skip_while(|word| !starts(word));
             invocations(&remote.cloned().collect::<Vec<_>>().join(" "))

@@ -25,7 +25,7 @@ pub(super) fn editable(mut object: Value) -> Value {
 /// A value as text, unless a text area would change it.
 fn decoded(value: &Value) -> Option<String> {
     let text = String::from_utf8(STANDARD.decode(value.as_str()?).ok()?).ok()?;
-    let is_safe = |one: char| matches!(one, '\n' | '\t') || !one.is_control();
+    let is_safe = |character: char| matches!(character, '\n' | '\t') || !character.is_control();
     text.chars().all(is_safe).then_some(text)
 }
 

@@ -117,8 +117,8 @@ fn edited(form: &Link, key: &Key, current: &Value, is_guarded: bool) -> Outcome<
 async fn fix(api: &Api, form: &Link) -> Outcome<Vec<plan::Request>> {
     let key = form.key().ok_or(Invalid::NoObject)?;
     let found: Explanation = api.get(about(protocol::WHY, &key)).await?;
-    let mut offered = found.problems.into_iter().filter_map(|one| one.repair);
-    let repair = offered.find(|one| one.summary == form.get("id"));
+    let mut offered = found.problems.into_iter().filter_map(|problem| problem.repair);
+    let repair = offered.find(|repair| repair.summary == form.get("id"));
     Ok(repair.ok_or(Invalid::FixGone)?.requests)
 }
 
@@ -175,7 +175,7 @@ async fn requests(
 #[must_use]
 pub fn to_request(planned: &plan::Request) -> Request {
     let patches = [plan::Request::MERGE_PATCH, plan::Request::JSON_PATCH];
-    let media = patches.into_iter().find(|one| *one == planned.content_type);
+    let media = patches.into_iter().find(|patch| *patch == planned.content_type);
     Request {
         content_type: Some(media.unwrap_or("application/json")),
         body: planned.body.clone().into(),

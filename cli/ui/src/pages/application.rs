@@ -56,7 +56,9 @@ pub(super) async fn all_in(api: &Api, namespace: Option<&str>) -> Fetched<Vec<Ap
 }
 
 pub(super) async fn load(api: &Api, link: &Link) -> Fetched<Option<Loaded>> {
-    let is_meant = |one: &Application| one.name == link.get("name") && one.origin == link.get("of");
+    let is_meant = |application: &Application| {
+        application.name == link.get("name") && application.origin == link.get("of")
+    };
     let Some(application) = all_in(api, Some(link.get("in"))).await?.into_iter().find(is_meant)
     else {
         return Ok(None);
@@ -138,8 +140,8 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let status: Status = view.api.get(status_of(Some(&application.namespace))).await?;
     let problems = Problems::of(&status);
     let mut found: Vec<_> =
-        application.members.iter().filter_map(|one| problems.about(one)).collect();
-    found.sort_by_key(|one| one.severity);
+        application.members.iter().filter_map(|reference| problems.about(reference)).collect();
+    found.sort_by_key(|finding| finding.severity);
     let is_unready = |(key, object): &&(Key, Value)| {
         let count = pod_count(key.kind, object);
         count.ready < count.total
@@ -148,7 +150,7 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let mut seen = BTreeSet::new();
     let suspects: Vec<_> = found
         .iter()
-        .filter_map(|one| key_of(one.subject()))
+        .filter_map(|finding| key_of(finding.subject()))
         .chain(unready)
         .filter(|key| seen.insert(key.clone()))
         .take(EXPLAINED_MAX)
@@ -160,8 +162,8 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let causes: Vec<_> = suspects
         .iter()
         .zip(&answers)
-        .flat_map(|(key, answer)| answer.problems.iter().map(move |one| (key, one)))
-        .filter(|(_, one)| seen.insert((one.cause, &one.object, &one.field)))
+        .flat_map(|(key, answer)| answer.problems.iter().map(move |problem| (key, problem)))
+        .filter(|(_, problem)| seen.insert((problem.cause, &problem.object, &problem.field)))
         .collect();
     Ok(html! {
         @for (key, cause) in &causes { (reports::problem(view, key, cause)) }
@@ -169,7 +171,7 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
             @let health = problems.health(application);
             section.notice.(health.tone()) {
                 h2 { (health.label()) }
-                @for one in found { p { (findings::badge(one)) " " (one.evidence) } }
+                @for finding in found { p { (findings::badge(finding)) " " (finding.evidence) } }
                 @for what in &status.unchecked { p.muted { "Not checked: " (what) "." } }
             }
         }
@@ -193,15 +195,14 @@ fn controllers(
     let mut table = Table::new(&["Workload", "Ready", "Autoscaler", ""]);
     for (key, object) in workloads {
         let count = pod_count(key.kind, object);
-        let autoscaler = autoscalers.iter().find(|(_, one)| {
-            let one = HorizontalPodAutoscaler::of(one);
-            one.spec().scale_target_ref().name() == &*key.name
-                && one.spec().scale_target_ref().kind() == key.kind.info().name
+        let autoscaler = autoscalers.iter().find(|(_, autoscaler)| {
+            let other = HorizontalPodAutoscaler::of(autoscaler);
+            other.spec().scale_target_ref().name() == &*key.name
+                && other.spec().scale_target_ref().kind() == key.kind.info().name
         });
-        let range = |(key, one): &(Key, Value)| {
-            let one = HorizontalPodAutoscaler::of(one);
-            let range =
-                html! { (one.spec().min_replicas()) " to " (one.spec().max_replicas()) " pods" };
+        let range = |(key, autoscaler): &(Key, Value)| {
+            let other = HorizontalPodAutoscaler::of(autoscaler);
+            let range = html! { (other.spec().min_replicas()) " to " (other.spec().max_replicas()) " pods" };
             widgets::linked(view, Some(key), &range)
         };
         table.row(key, [
@@ -255,7 +256,7 @@ async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
         application.members.contains(object)
             || (could_belong && all.iter().all(|other| !other.members.contains(object)))
     };
-    commands.retain(|one| one.objects.iter().any(is_relevant));
+    commands.retain(|command| command.objects.iter().any(is_relevant));
     let mut rollouts = Vec::new();
     for (key, object) in &loaded.workloads {
         rollouts.extend(

@@ -54,7 +54,7 @@ async fn catalog(view: View<'_>, schedule: &Value) -> Slow<Vec<Backup>> {
             all.items
                 .into_iter()
                 .rev()
-                .filter(|one| one.origin() == (&*all.cluster, name))
+                .filter(|backup| backup.origin() == (&*all.cluster, name))
                 .collect(),
         ),
         Slow::Failed(why) => Slow::Failed(why),
@@ -86,26 +86,26 @@ fn namespace_actions(view: View<'_>, backup: &Backup, namespace: &str) -> Markup
 
 /// A list of backups. Those of one namespace have its actions, and the others lead to their contents.
 fn list(view: View<'_>, mut all: Vec<Backup>, namespace: Option<&str>) -> Markup {
-    all.retain(|one| namespace.is_none_or(|name| one.namespaces.contains(name)));
+    all.retain(|backup| namespace.is_none_or(|name| backup.namespaces.contains(name)));
     let (shown, pager) = table::paged(view.link, &all);
     let mut table = Table::new(&["Backup", "Age", "Status", "Claims", "Size", ""]);
-    for one in shown {
-        let own = view.link.to("backups").with("schedule", &one.schedule).with("id", &one.id);
-        let bytes = one.snapshots().map(|data| data.bytes as f64).sum();
+    for backup in shown {
+        let own = view.link.to("backups").with("schedule", &backup.schedule).with("id", &backup.id);
+        let bytes = backup.snapshots().map(|data| data.bytes as f64).sum();
         table.row(
-            &one.id,
+            &backup.id,
             [
-                html! { a href=(own) { (date(&one.ended)) } },
-                when(&one.ended),
+                html! { a href=(own) { (date(&backup.ended)) } },
+                when(&backup.ended),
                 html! {
-                    (widgets::badge(if one.complete { "Complete" } else { "Partial" }))
-                    @for omission in one.omissions() { p.muted { (omission) } }
+                    (widgets::badge(if backup.complete { "Complete" } else { "Partial" }))
+                    @for omission in backup.omissions() { p.muted { (omission) } }
                 },
-                html! { (one.claims_that_are(Coverage::Saved).count()) " of " (one.claims.len()) },
+                html! { (backup.claims_that_are(Coverage::Saved).count()) " of " (backup.claims.len()) },
                 html! { (size(bytes)) },
                 namespace.map_or_else(
                     || html! { a href=(own) { "Clone or restore…" } },
-                    |name| namespace_actions(view, one, name),
+                    |name| namespace_actions(view, backup, name),
                 ),
             ],
         );
@@ -140,7 +140,7 @@ async fn schedule_cards(view: View<'_>, all: &[Value], namespace: Option<&str>) 
     }
     html! {
         @if all.is_empty() { section.notice.warn { h2 { "There is no backup schedule" } p { "Create one with " code { "skiff backup schedule" } "." } } }
-        @for one in cards { (one) }
+        @for card in cards { (card) }
     }
 }
 
@@ -258,9 +258,11 @@ async fn drill_table(view: View<'_>) -> Fetched<Table<'static>> {
 pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let link = view.link;
     let all = schedules(view).await?;
-    if let Some(schedule) = all.iter().find(|one| text(one, "/name") == link.get("schedule")) {
+    if let Some(schedule) =
+        all.iter().find(|schedule| text(schedule, "/name") == link.get("schedule"))
+    {
         return Ok(with_catalog(catalog(view, schedule).await, |all| {
-            match all.iter().find(|one| one.id == link.get("id")) {
+            match all.iter().find(|backup| backup.id == link.get("id")) {
                 Some(backup) => contents(view, backup),
                 None => {
                     html! { h1 { "There is no such backup" } p.muted { "It may have expired." } }
@@ -276,8 +278,8 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let cards = schedule_cards(view, &all, link.namespace()).await;
     Ok(html! {
         header { h1 { "Backups" } }
-        @for one in report.findings.iter().filter(|one| CAUSES.contains(&one.cause)) {
-            section.notice.(findings::tone(one.severity)) { h2 { (one.cause.title()) ": " (one.object) } p { (one.evidence) } p.muted { (one.remedy) } }
+        @for finding in report.findings.iter().filter(|finding| CAUSES.contains(&finding.cause)) {
+            section.notice.(findings::tone(finding.severity)) { h2 { (finding.cause.title()) ": " (finding.object) } p { (finding.evidence) } p.muted { (finding.remedy) } }
         }
         (cards)
         (card("Restore drills", &drills.or("No drill is scheduled. `skiff backup drill NAMESPACE --every 7d` tests the backups every week.")))

@@ -47,9 +47,11 @@ impl Catalog {
 
     fn last_backup(&self, claim: &Key) -> Markup {
         let name = name_of(claim);
-        let mut backups =
-            self.restore_points.iter().filter(|one| one.claim == name && one.role == Role::Backup);
-        match backups.find(|one| one.standing != Standing::OnRequest) {
+        let mut backups = self
+            .restore_points
+            .iter()
+            .filter(|point| point.claim == name && point.role == Role::Backup);
+        match backups.find(|point| point.standing != Standing::OnRequest) {
             Some(newest) => when(&newest.taken),
             None => html! { span.badge.warn { "none" } },
         }
@@ -60,7 +62,7 @@ impl Catalog {
         let problems = Problems::of(&self.findings.status);
         for claim in claims {
             let key = json::key(Kind::PersistentVolumeClaim, claim);
-            let bound = self.items.iter().find(|one| volume::are_bound(claim, one));
+            let bound = self.items.iter().find(|stored| volume::are_bound(claim, stored));
             table.row(&key, [
                 linked(view, Some(&key), &html! { span.muted { (&*key.namespace) "/" } (&*key.name) }),
                 html! { (widgets::badge(PersistentVolumeClaim::of(claim).status().phase())) @if let Some(found) = problems.about(&(&key).into()) { " " (findings::badge(found)) } },
@@ -74,7 +76,7 @@ impl Catalog {
 
     fn volume_of(&self, point: &Point) -> Option<&Value> {
         let name = point.location.strip_prefix("pv/")?;
-        self.items.iter().find(|one| json::name(one) == name)
+        self.items.iter().find(|volume| json::name(volume) == name)
     }
 
     fn actions(&self, view: View<'_>, point: &Point) -> Markup {

@@ -63,7 +63,7 @@ pub(super) async fn section(view: View<'_>, section: &Section) -> Fetched<Markup
 /// Custom resources, and the built-in kinds that have no section.
 pub(super) async fn resources(view: View<'_>) -> Fetched<Markup> {
     let has_section =
-        |kind: &Kind| SECTIONS.iter().flat_map(|one| one.kinds).any(|(own, _)| own == kind);
+        |kind: &Kind| SECTIONS.iter().flat_map(|section| section.kinds).any(|(own, _)| own == kind);
     let mut kinds: Vec<_> =
         view.access.kinds().filter(|kind| !has_section(kind) && view.may_list(*kind)).collect();
     kinds.sort_by_key(|kind| (kind.info().group, kind.info().name));
@@ -110,7 +110,7 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
     }
     let kinds = SECTIONS
         .iter()
-        .flat_map(|one| one.kinds)
+        .flat_map(|section| section.kinds)
         .map(|(kind, _)| *kind)
         .chain(view.access.custom_kinds.iter().copied())
         .filter(|kind| *kind != Kind::Event && view.may_list(*kind));
@@ -118,9 +118,16 @@ pub(super) async fn search(view: View<'_>) -> Fetched<Markup> {
     let results: Vec<_> = stream::iter(searches).buffered(SEARCHES_AT_ONCE).try_collect().await?;
     let applications = application::all_in(view.api, view.link.namespace()).await?;
     let mut table = Table::new(&["Object", "Match"]);
-    for one in applications.iter().filter(|one| overview::matches(one, &filter)).take(HITS_MAX) {
-        let name = html! { a href=(view.link.to_application(one)) { span.muted { "Application " (one.namespace) "/" } (one.name) } };
-        table.row(format!("{} {} {}", one.namespace, one.origin, one.name), [name, html! {}]);
+    for application in applications
+        .iter()
+        .filter(|application| overview::matches(application, &filter))
+        .take(HITS_MAX)
+    {
+        let name = html! { a href=(view.link.to_application(application)) { span.muted { "Application " (application.namespace) "/" } (application.name) } };
+        table.row(
+            format!("{} {} {}", application.namespace, application.origin, application.name),
+            [name, html! {}],
+        );
     }
     for (key, cells) in results.iter().flat_map(|(_, found)| found.rows.iter().take(HITS_MAX)) {
         let hit =

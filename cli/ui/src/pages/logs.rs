@@ -89,13 +89,14 @@ fn readable(line: &str) -> String {
     let mut parts = line.split("\x1b[");
     let first = parts.next();
     let rest = parts.map(|part| {
-        part.split_once(|one: char| one.is_ascii_alphabetic()).map_or("", |(_, text)| text)
+        part.split_once(|character: char| character.is_ascii_alphabetic())
+            .map_or("", |(_, text)| text)
     });
     first
         .into_iter()
         .chain(rest)
         .flat_map(str::chars)
-        .filter(|one| !one.is_control() || *one == '\t')
+        .filter(|character| !character.is_control() || *character == '\t')
         .collect()
 }
 

@@ -51,9 +51,11 @@ impl Cluster {
 
     /// The role of the server on a node's machine.
     fn server_on(&self, node: &Node) -> Option<&str> {
-        let addresses = node.status().addresses().iter().map(|one| one.address());
-        let names: Vec<_> =
-            addresses.filter(|one| !one.starts_with("127.")).chain([json::name(node)]).collect();
+        let addresses = node.status().addresses().iter().map(|address| address.address());
+        let names: Vec<_> = addresses
+            .filter(|address| !address.starts_with("127."))
+            .chain([json::name(node)])
+            .collect();
         let server = items(&self.servers, "/members").iter().find(|member| {
             let host = text(member, "/address").rsplit_once(':').map_or("", |(host, _)| host);
             names.contains(&text(member, "/name")) || names.contains(&host)
@@ -68,7 +70,7 @@ impl Cluster {
             .gateways
             .gateways
             .iter()
-            .any(|one| one.host == Host::Node && one.gateway.name == *key.name);
+            .any(|known| known.host == Host::Node && known.gateway.name == *key.name);
         let server = self.server_on(node);
         let roles = [
             ("leader", server == Some("leader")),
@@ -109,7 +111,7 @@ fn amounts(resources: &TextMap) -> [f64; 2] {
 }
 
 fn total<'a>(all: impl Iterator<Item = &'a Value>, pointer: &str) -> [f64; 2] {
-    all.map(|one| amounts(TextMap::of(json::at(one, pointer))))
+    all.map(|item| amounts(TextMap::of(json::at(item, pointer))))
         .fold([0.0; 2], |[cpu, memory], more| [cpu + more[0], memory + more[1]])
 }
 
@@ -132,7 +134,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
             .map(|node| Box::pin(card(view, &cluster, Node::of(node), false)))
             .collect();
         let cards = join_all(cards).await;
-        html! { @for one in cards { (one) } }
+        html! { @for card in cards { (card) } }
     } else {
         let filter = &view.link.get("q").to_lowercase();
         let search = Search { kind: Kind::Node, request, filter, is_shown: |_| true };
@@ -245,7 +247,7 @@ pub(super) async fn card(
     );
     let usage = usage
         .ready()
-        .and_then(|list| list.pointer("/items/0/usage").map(|one| amounts(TextMap::of(one))));
+        .and_then(|list| list.pointer("/items/0/usage").map(|usage| amounts(TextMap::of(usage))));
     let pods = pods.ready().unwrap_or_default();
     let mut pods: Vec<_> = items(&pods, "/items")
         .iter()
@@ -253,7 +255,7 @@ pub(super) async fn card(
         .collect();
     let capacity = amounts(node.status().capacity());
     let mut resource = |title, pick: fn([f64; 2]) -> f64, show: fn(f64) -> String| {
-        pods.sort_by(|one, other| pick(other.1).total_cmp(&pick(one.1)));
+        pods.sort_by(|pod, other| pick(other.1).total_cmp(&pick(pod.1)));
         let name =
             |pod: &Key| linked(view, Some(pod), &html! { (&*pod.namespace) "/" (&*pod.name) });
         let largest = pods.iter().take(most).map(|(pod, used)| (name(pod), show(pick(*used))));

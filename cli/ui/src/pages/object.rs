@@ -115,9 +115,9 @@ async fn summary(view: View<'_>, key: &Key, object: &Value) -> Fetched<Markup> {
         vec![reports::explanation(view, key, &api.get(about(protocol::WHY, key)).await?)];
     if !key.namespace.is_empty() {
         let mut all = application::all_in(api, Some(&key.namespace)).await?;
-        all.retain(|one| one.members.contains(&key.into()));
+        all.retain(|application| application.members.contains(&key.into()));
         parts.push(html! { @if !all.is_empty() { p.muted.references {
-            "Part of the application " @for one in &all { a href=(view.link.to_application(one)) { (one.name) } " " }
+            "Part of the application " @for application in &all { a href=(view.link.to_application(application)) { (application.name) } " " }
         } } });
     }
     if !object.is_null() {

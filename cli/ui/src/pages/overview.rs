@@ -43,17 +43,17 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let mut found = report
         .findings
         .iter()
-        .map(|one| &one.finding)
+        .map(|entry| &entry.finding)
         .zip(fixes.iter().chain(std::iter::repeat(&nothing)));
     let worst = if report.healthy { None } else { found.next() };
     let mut others = Table::new(&["Finding", "Since", "Object and evidence"]);
-    for (one, fix) in found.take(FINDINGS_SHOWN) {
+    for (finding, fix) in found.take(FINDINGS_SHOWN) {
         let details =
-            wrap(&html! { div { (reference(view, one.subject())) } (one.evidence) (fix) });
-        let since = when(one.since.as_deref().unwrap_or(""));
+            wrap(&html! { div { (reference(view, finding.subject())) } (finding.evidence) (fix) });
+        let since = when(finding.since.as_deref().unwrap_or(""));
         others.row(
-            format!("{} {}", one.cause.title(), one.subject()),
-            [findings::badge(one), since, details],
+            format!("{} {}", finding.cause.title(), finding.subject()),
+            [findings::badge(finding), since, details],
         );
     }
     Ok(html! {
@@ -87,7 +87,7 @@ async fn risks(view: View<'_>, report: &Status) -> Markup {
     html! { section.card #risks {
         header { h2 { "Risks" } }
         (losses.or("No application runs yet."))
-        ul { @for one in &risks.precautions { li { (one.summary) " " code { (one.remedy) } } } }
+        ul { @for precaution in &risks.precautions { li { (precaution.summary) " " code { (precaution.remedy) } } } }
         @for what in &risks.unchecked { p.muted { "Not checked: " (what) "." } }
     } }
 }
@@ -114,8 +114,8 @@ async fn fix(view: View<'_>, entry: &Entry) -> Markup {
     };
     let found = view.api.slow::<Explanation>(about(protocol::WHY, &key)).await.ready();
     let mut problems = found.iter().flat_map(|found| &found.problems);
-    let cause = problems.find(|one| Some(one.cause) == entry.root_cause);
-    html! { @if let Some(repair) = cause.and_then(|one| one.repair.as_ref()) { (reports::repair(view, &key, repair)) } }
+    let cause = problems.find(|problem| Some(problem.cause) == entry.root_cause);
+    html! { @if let Some(repair) = cause.and_then(|problem| problem.repair.as_ref()) { (reports::repair(view, &key, repair)) } }
 }
 
 fn verdict(view: View<'_>, report: &Status, worst: Option<(&Finding, &Markup)>) -> Markup {
@@ -192,25 +192,25 @@ fn list(view: View<'_>, all: &Applications, report: &Status) -> Markup {
     let mut shown: Vec<_> = all
         .items
         .iter()
-        .filter(|one| matches(one, &filter))
-        .map(|one| (problems.health(one), one))
+        .filter(|application| matches(application, &filter))
+        .map(|application| (problems.health(application), application))
         .collect();
     shown.sort_by_key(|(health, _)| (*health).min(findings::Health::Unverified));
     let (shown, pager) = table::paged(view.link, &shown);
     let requests = format!("Requests in {} min", TRAFFIC_WINDOW.as_secs() / 60);
     let mut table = Table::new(&["Name", "Health", "URL", "Pods", "Version", &requests, "Errors"]);
-    for (health, one) in shown {
-        let [requests, errors] = traffic(one);
-        table.row(format!("{} {} {}", one.namespace, one.origin, one.name), [
-            html! { a.name href=(view.link.to_application(one)) { (one.name) } div.muted.small { (one.origin) @if view.link.namespace().is_none() { " in " (one.namespace) } } },
+    for (health, application) in shown {
+        let [requests, errors] = traffic(application);
+        table.row(format!("{} {} {}", application.namespace, application.origin, application.name), [
+            html! { a.name href=(view.link.to_application(application)) { (application.name) } div.muted.small { (application.origin) @if view.link.namespace().is_none() { " in " (application.namespace) } } },
             html! { (health) },
             html! {
-                @for route in one.routes.iter().take(URLS_SHOWN) { div { (widgets::url(&route.url)) } }
-                @if one.routes.len() > URLS_SHOWN { span.muted.small { "and " (one.routes.len() - URLS_SHOWN) " more" } }
-                @if one.routes.is_empty() { span.muted { "–" } }
+                @for route in application.routes.iter().take(URLS_SHOWN) { div { (widgets::url(&route.url)) } }
+                @if application.routes.len() > URLS_SHOWN { span.muted.small { "and " (application.routes.len() - URLS_SHOWN) " more" } }
+                @if application.routes.is_empty() { span.muted { "–" } }
             },
-            html! { (one.pods.ready) "/" (one.pods.total) },
-            html! { span.version { (version(one)) } },
+            html! { (application.pods.ready) "/" (application.pods.total) },
+            html! { span.version { (version(application)) } },
             requests,
             errors,
         ]);

@@ -38,7 +38,7 @@ pub(super) async fn render(view: View<'_>, application: &Application) -> Fetched
         Err(Error::Request(error)) => return Err(error),
         Err(error) => return Ok(Some(html! { p.notice.warn { (error.to_string()) } })),
     };
-    let current = record.current().map(|one| one.number);
+    let current = record.current().map(|release| release.number);
     let mut table = Table::new(&["Release", "Commit", "By", "When", "Outcome", ""]);
     for release in record.items.iter().rev() {
         let standing = (Some(release.number) == current).then_some(standing);

@@ -86,10 +86,10 @@ async fn fetch(api: &Api, requests: Vec<Request>) -> Fetched<Option<Series>> {
     let reads: Vec<_> =
         requests.into_iter().map(|request| api.optional::<Samples>(request)).collect();
     let mut sum: Option<Series> = None;
-    for one in try_join_all(reads).await?.into_iter().flatten() {
+    for samples in try_join_all(reads).await?.into_iter().flatten() {
         let series = sum.get_or_insert_default();
-        series.interval_seconds = one.interval_seconds;
-        for [time, first, second, third] in one.samples {
+        series.interval_seconds = samples.interval_seconds;
+        for [time, first, second, third] in samples.samples {
             let [a, b, c] = series.sums.entry(time).or_default();
             *a += f64::from(first);
             *b += f64::from(second);
@@ -140,7 +140,7 @@ impl Series {
         let end = self.end();
         let x = |time: f64| (EXTENT * (1.0 - (end - time) / f64::from(minutes * 60))).max(0.0);
         let y = |value: f64| EXTENT * (1.0 - value / top);
-        let runs = points.chunk_by(|one, next| next.0 - one.0 < 3.0 * interval);
+        let runs = points.chunk_by(|point, next| next.0 - point.0 < 3.0 * interval);
         let paths = runs.filter_map(|run| {
             let (time, value) = run.first()?;
             let start = x(time - interval);

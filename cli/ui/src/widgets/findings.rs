@@ -64,11 +64,11 @@ impl<'a> Problems<'a> {
             .findings
             .iter()
             .rev()
-            .map(|one| &one.finding)
-            .filter(|one| one.is_problem() || one.cause == Cause::ScaledToZero);
+            .map(|entry| &entry.finding)
+            .filter(|finding| finding.is_problem() || finding.cause == Cause::ScaledToZero);
         Self {
             by_object: worst_last
-                .flat_map(|one| [(&one.object, one), (one.subject(), one)])
+                .flat_map(|finding| [(&finding.object, finding), (finding.subject(), finding)])
                 .collect(),
             is_complete: status.unchecked.is_empty() && status.omitted == 0,
         }
@@ -80,7 +80,7 @@ impl<'a> Problems<'a> {
 
     pub(crate) fn health(&self, application: &Application) -> Health {
         let found = application.members.iter().filter_map(|member| self.about(member));
-        match found.min_by_key(|one| one.severity) {
+        match found.min_by_key(|finding| finding.severity) {
             Some(worst) => Health::Failing(worst.severity, worst.cause.title()),
             None if application.pods.ready < application.pods.total => Health::NotReady,
             None if !self.is_complete => Health::Unverified,

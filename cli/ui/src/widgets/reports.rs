@@ -27,7 +27,7 @@ pub(crate) fn explanation(view: View<'_>, asked: &Key, found: &Explanation) -> M
                 @for line in &found.checked { p.muted { (line) } }
             }
         }
-        @for one in &found.problems { (problem(view, asked, one)) }
+        @for shown in &found.problems { (problem(view, asked, shown)) }
     } }
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn problem(view: View<'_>, asked: &Key, problem: &Problem) -> Markup 
             @if !problem.log.is_empty() { dt { "Output" } dd { pre { (problem.log.join("\n")) } } }
             @if let Some(change) = &problem.last_change { dt { "Last change" } dd { (edit(view, change, &html! {})) } }
             dt { "Fix" } dd { (problem.fix) @if let Some(found) = &problem.repair { (repair(view, asked, found)) } }
-            @if let Some(guess) = problem.guess.as_ref().filter(|one| !one.fix.is_empty()) { dt { "If so" } dd { (guess.fix) } }
+            @if let Some(guess) = problem.guess.as_ref().filter(|guess| !guess.fix.is_empty()) { dt { "If so" } dd { (guess.fix) } }
         }
     } }
 }
@@ -86,13 +86,13 @@ pub(crate) fn edit(view: View<'_>, change: &EditView, actions: &Markup) -> Marku
 
 pub(crate) fn commands(view: View<'_>, all: &[CommandView]) -> Markup {
     let mut table = Table::new(&["When", "User", "Command", "Objects", ""]);
-    for one in all {
-        table.row(one.id, [
-            html! { (when(&one.time)) " " span.muted { "#" (one.id) } },
-            html! { (one.user) },
-            html! { code { (one.program) @if let Some(id) = one.undoes { " " (id) } } },
-            wrap(&html! { div.references { @for object in &one.objects { (reference(view, object)) " " } @if one.more_objects > 0 { "and " (one.more_objects) " more" } } }),
-            html! { @if one.undone { span.badge.plain { "undone" } } @else if is_helm(&one.program) { code.muted { "helm rollback" } } @else { (undo_button(view, one.id, &one.objects)) } },
+    for command in all {
+        table.row(command.id, [
+            html! { (when(&command.time)) " " span.muted { "#" (command.id) } },
+            html! { (command.user) },
+            html! { code { (command.program) @if let Some(id) = command.undoes { " " (id) } } },
+            wrap(&html! { div.references { @for object in &command.objects { (reference(view, object)) " " } @if command.more_objects > 0 { "and " (command.more_objects) " more" } } }),
+            html! { @if command.undone { span.badge.plain { "undone" } } @else if is_helm(&command.program) { code.muted { "helm rollback" } } @else { (undo_button(view, command.id, &command.objects)) } },
         ]);
     }
     table.or("The journal has no command that you may see.")
@@ -100,7 +100,7 @@ pub(crate) fn commands(view: View<'_>, all: &[CommandView]) -> Markup {
 
 /// How many objects a plan deletes.
 pub(crate) fn deletions(plan: &Plan) -> usize {
-    plan.changes.iter().filter(|one| one.action == Verb::Delete).count()
+    plan.changes.iter().filter(|change| change.action == Verb::Delete).count()
 }
 
 /// Whether a plan deletes objects, affects data or leaves something broken.
@@ -126,7 +126,7 @@ pub(crate) fn events(view: View<'_>, mut all: Vec<Value>, most: usize) -> Markup
     fn time(event: &Event) -> &str {
         event.last_timestamp_text().max(event.metadata().creation_timestamp_text())
     }
-    all.sort_by(|one, other| time(Event::of(other)).cmp(time(Event::of(one))));
+    all.sort_by(|event, other| time(Event::of(other)).cmp(time(Event::of(event))));
     let mut table = Table::new(&["When", "Reason", "Object and message"]);
     for event in all.iter().take(most) {
         let event = Event::of(event);

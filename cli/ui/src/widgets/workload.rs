@@ -132,7 +132,7 @@ pub(crate) fn variables(
 
 fn state_of(pod: &Pod) -> &str {
     let reasons =
-        pod.status().container_statuses().iter().map(|one| one.state().waiting().reason());
+        pod.status().container_statuses().iter().map(|status| status.state().waiting().reason());
     let is_deleted = pod.metadata().has_deletion_timestamp();
     let all = is_deleted.then_some("Terminating").into_iter().chain(reasons);
     match all.chain([pod.status().reason(), pod.status().phase()]).find(|word| !word.is_empty()) {
@@ -151,8 +151,8 @@ pub(crate) fn pods(view: View<'_>, pods: &[Value]) -> Markup {
         table.row(&key, [
             html! { @if !["", view.link.get("in")].contains(&&*key.namespace) { span.muted { (&*key.namespace) "/" } } (name(view, &key)) },
             badge(state_of(pod)),
-            html! { (statuses.iter().filter(|one| one.ready()).count()) "/" (pod.spec().containers().len()) },
-            html! { (statuses.iter().map(|one| one.restart_count()).fold(0, i64::saturating_add)) },
+            html! { (statuses.iter().filter(|status| status.ready()).count()) "/" (pod.spec().containers().len()) },
+            html! { (statuses.iter().map(|status| status.restart_count()).fold(0, i64::saturating_add)) },
             html! { @if !node.is_empty() { (name(view, &Key::cluster(Kind::Node, node))) } },
             when(pod.metadata().creation_timestamp_text()),
         ]);
@@ -173,7 +173,7 @@ pub(crate) async fn rollout(view: View<'_>, key: &Key, object: &Value) -> Fetche
     let mut sets =
         view.api.first(listing(Kind::ReplicaSet, &key.namespace, &selector), RELATED_MAX).await?;
     sets.retain(|set| json::controls(object, set));
-    let either = |one, other| int(object, one).max(int(object, other));
+    let either = |first, other| int(object, first).max(int(object, other));
     let wanted = either("/spec/replicas", "/status/desiredNumberScheduled");
     let bars = [
         ("Up to date", either("/status/updatedReplicas", "/status/updatedNumberScheduled")),

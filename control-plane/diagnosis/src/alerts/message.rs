@@ -65,7 +65,7 @@ pub fn of(target: &Target, notification: &Notification) -> Message {
         },
         severity,
         cause: json!(notification.cause),
-        alerts: alerts.iter().map(|one| wire(notification, one)).collect(),
+        alerts: alerts.iter().map(|alert| wire(notification, alert)).collect(),
     };
     write(target, &content)
 }

@@ -17,7 +17,7 @@ pub struct Route {
 /// The first address of a load balancer, as a part of a URL.
 fn address(balancer: &LoadBalancerStatus) -> Option<String> {
     let first = balancer.ingress().first()?;
-    let found = [first.hostname(), first.ip()].into_iter().find(|one| !one.is_empty())?;
+    let found = [first.hostname(), first.ip()].into_iter().find(|address| !address.is_empty())?;
     Some(if found.contains(':') { format!("[{found}]") } else { found.to_owned() })
 }
 
@@ -42,11 +42,12 @@ pub fn routes(ingress: &Ingress, gateways: &[Known]) -> Vec<Route> {
     let gateway = gateways.first().map(|known| &known.gateway);
     let any_host = address(ingress.status().load_balancer()).unwrap_or_else(|| "*".into());
     let route = |host: &str, path: &str, backend: &IngressBackend| {
-        let mut secured = ingress.spec().tls().iter().flat_map(|one| one.hosts().iter());
+        let mut secured = ingress.spec().tls().iter().flat_map(|tls| tls.hosts().iter());
         let is_secure = secured.any(|name| covers(name, host));
-        let listener = gateway.and_then(|one| if is_secure { one.https } else { Some(one.http) });
+        let listener =
+            gateway.and_then(|gateway| if is_secure { gateway.https } else { Some(gateway.http) });
         let host = if host.is_empty() { &any_host } else { host };
-        let origin = origin(is_secure, host, listener.map(|one| one.port().into()));
+        let origin = origin(is_secure, host, listener.map(|address| address.port().into()));
         // Anything else in that place would become a part of the host name.
         let path = Some(path).filter(|path| path.starts_with('/') && path.len() > 1);
         Route { url: origin + path.unwrap_or_default(), service: backend.service().name().into() }

@@ -44,7 +44,7 @@ fn parse(word: &str) -> Option<(&str, Option<u16>)> {
 }
 
 fn is_host(word: &str) -> bool {
-    let is_name = word.starts_with(|one: char| one.is_ascii_alphabetic());
+    let is_name = word.starts_with(|character: char| character.is_ascii_alphabetic());
     let is_ip = word.parse::<std::net::Ipv4Addr>().is_ok_and(|ip| !ip.is_unspecified());
     (is_name || is_ip) && word.len() < 254 && word.chars().all(is_host_character)
 }
@@ -80,18 +80,21 @@ impl Address {
 impl Environment {
     pub(crate) fn addresses(&self) -> Vec<Address> {
         let mut found: Vec<_> =
-            self.variables.values().flat_map(|one| self.addresses_in(one)).collect();
+            self.variables.values().flat_map(|variable| self.addresses_in(variable)).collect();
         for (word, pointer) in &self.arguments {
             let word = self.expand(word).unwrap_or_else(|| word.clone());
             let origin = Origin::Pod(pointer.clone());
             found.extend(
-                Address::all_in(&word).map(|one| one.held_by("The command".to_owned(), &origin)),
+                Address::all_in(&word)
+                    .map(|address| address.held_by("The command".to_owned(), &origin)),
             );
         }
         for (_, file) in self.files().filter(|(_, file)| file.content.len() <= FILE_BYTES_MAX) {
             let origin = Origin::Entry(file.object.clone(), file.entry.clone());
             let all = Address::all_in(str::from_utf8(&file.content).unwrap_or_default());
-            found.extend(all.map(|one| one.held_by(format!("The file {}", file.path), &origin)));
+            found.extend(
+                all.map(|address| address.held_by(format!("The file {}", file.path), &origin)),
+            );
         }
         found.truncate(ADDRESSES_MAX);
         found
@@ -109,12 +112,14 @@ impl Environment {
             && is_host(value)
         {
             let port = self.variables.get(&format!("{stem}PORT"));
-            found =
-                vec![Address::logged(value, port.and_then(|one| one.value.as_ref()?.parse().ok()))];
+            found = vec![Address::logged(
+                value,
+                port.and_then(|variable| variable.value.as_ref()?.parse().ok()),
+            )];
         }
-        let held = found.into_iter().map(|one| Address {
+        let held = found.into_iter().map(|address| Address {
             is_own: !variable.is_bulk,
-            ..one.held_by(format!("The variable {}", variable.name), &variable.origin)
+            ..address.held_by(format!("The variable {}", variable.name), &variable.origin)
         });
         held.collect()
     }

@@ -40,9 +40,11 @@ pub(crate) enum Defect {
 
 impl Defect {
     pub(crate) fn of(value: &str) -> Option<Self> {
-        let is_name = |one: char| one.is_ascii_uppercase() || one.is_ascii_digit() || one == '_';
+        let is_name = |character: char| {
+            character.is_ascii_uppercase() || character.is_ascii_digit() || character == '_'
+        };
         let name_after = |mark: &str| {
-            let name = value.split_once(mark)?.1.split(|one| !is_name(one)).next()?;
+            let name = value.split_once(mark)?.1.split(|character| !is_name(character)).next()?;
             (name.len() > 2 && name.starts_with(char::is_alphabetic)).then(|| name.to_owned())
         };
         let is_quoted =
@@ -105,7 +107,9 @@ impl Environment {
         }
         let variable = Variable {
             name: name.clone(),
-            overrides: earlier.filter(|one| one.value != value).map(|one| one.origin),
+            overrides: earlier
+                .filter(|variable| variable.value != value)
+                .map(|variable| variable.origin),
             value,
             origin,
             is_bulk: false,
@@ -125,7 +129,7 @@ impl Environment {
             Content::Hidden => {
                 self.is_partial = true;
                 // It may override any of them.
-                self.variables.values_mut().for_each(|one| one.value = None);
+                self.variables.values_mut().for_each(|variable| variable.value = None);
             }
             Content::Entries(all) => {
                 let stored = reader.state.get(&object)?.parse::<Secret>();

@@ -85,8 +85,8 @@ impl Simulation<'_> {
             return None;
         }
         let name = ImageName::parse(image);
-        let similar =
-            images::objects(self.base).filter(|one| may_contain(one, name.tag.unwrap_or("latest")));
+        let similar = images::objects(self.base)
+            .filter(|object| may_contain(object, name.tag.unwrap_or("latest")));
         let mut records = similar.filter_map(images::parse);
         let Some(record) = records.find(|record| record.canonical() == name.canonical()) else {
             return (policy == "Never").then_some("imagePullPolicy is Never");
@@ -99,7 +99,7 @@ impl Simulation<'_> {
     /// writes wait for a lost copy.
     pub(super) fn lose_quorum(&mut self) {
         let lost = &self.scenario.without_nodes;
-        let is_lost = |node: &str| lost.iter().any(|one| one == node);
+        let is_lost = |node: &str| lost.iter().any(|other| other == node);
         let loses_copy = |pod: &Object| {
             claims_of(pod)
                 .iter()

@@ -8,14 +8,14 @@ use skiff_engine::Fork;
 use super::{Plan, Pods};
 
 fn total(rows: &[Pods], workload: &Reference) -> usize {
-    rows.iter().filter(|one| one.workload == *workload).map(|one| one.count).sum()
+    rows.iter().filter(|row| row.workload == *workload).map(|row| row.count).sum()
 }
 
 pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
     let requested: BTreeSet<_> = fork.differences().map(|(key, ..)| Reference::from(key)).collect();
-    plan.changes.retain(|one| {
-        requested.contains(&one.object)
-            || baseline.changes.iter().all(|other| other.object != one.object)
+    plan.changes.retain(|change| {
+        requested.contains(&change.object)
+            || baseline.changes.iter().all(|other| other.object != change.object)
     });
     let pods = [
         (&mut plan.started, &baseline.started),
@@ -25,19 +25,24 @@ pub(super) fn subtract(plan: &mut Plan, baseline: &Plan, fork: &Fork) {
     ];
     for (own, anyway) in pods {
         // The two forecasts may choose different nodes.
-        let workloads =
-            anyway.iter().map(|one| &one.workload).filter(|one| !requested.contains(one));
-        let unaffected: BTreeSet<_> =
-            workloads.filter(|one| total(own, one) == total(anyway, one)).collect();
-        own.retain(|one| !unaffected.contains(&one.workload));
+        let workloads = anyway
+            .iter()
+            .map(|row| &row.workload)
+            .filter(|reference| !requested.contains(reference));
+        let unaffected: BTreeSet<_> = workloads
+            .filter(|reference| total(own, reference) == total(anyway, reference))
+            .collect();
+        own.retain(|row| !unaffected.contains(&row.workload));
     }
-    plan.availability
-        .retain(|one| requested.contains(&one.workload) || !baseline.availability.contains(one));
+    plan.availability.retain(|availability| {
+        requested.contains(&availability.workload) || !baseline.availability.contains(availability)
+    });
     // A remark about data may name a time, which differs between the two.
     for (own, anyway) in [(&mut plan.blocked, &baseline.blocked), (&mut plan.data, &baseline.data)]
     {
-        own.retain(|one| {
-            requested.contains(&one.object) || anyway.iter().all(|other| other.object != one.object)
+        own.retain(|remark| {
+            requested.contains(&remark.object)
+                || anyway.iter().all(|other| other.object != remark.object)
         });
     }
 }

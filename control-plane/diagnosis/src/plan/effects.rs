@@ -136,7 +136,7 @@ impl Report<'_> {
     fn taken_port(&mut self, workload: &Key, pod: Option<&Object>) {
         let taken = pod.and_then(|pod| super::ports::taken(&self.run.state, workload, pod));
         let known = &mut self.plan.ports_taken;
-        known.extend(taken.filter(|one| !known.contains(one)));
+        known.extend(taken.filter(|remark| !known.contains(remark)));
     }
 
     /// Notes what is lost with a pod that stops.
@@ -151,7 +151,7 @@ impl Report<'_> {
         }
         if pod.workload.kind == Kind::Pod
             && (pod.is_preempted
-                || scenario.without_nodes.iter().chain(&scenario.drain).any(|one| one == node))
+                || scenario.without_nodes.iter().chain(&scenario.drain).any(|other| other == node))
         {
             self.plan.blocked.push(remark(&pod.workload, "No built-in controller replaces it."));
         }
@@ -233,11 +233,11 @@ impl Report<'_> {
                 .plan
                 .pending
                 .iter()
-                .map(|one| &one.workload)
-                .chain(self.plan.blocked.iter().map(|one| &one.object));
+                .map(|row| &row.workload)
+                .chain(self.plan.blocked.iter().map(|remark| &remark.object));
             if found.after < wanted.min(before)
                 && now.meta().deletion.is_none()
-                && !explained.any(|one| *one == found.workload)
+                && !explained.any(|reference| *reference == found.workload)
             {
                 let volumes = spec.template().spec().volumes();
                 let has_claim = volumes.iter().any(Volume::has_persistent_volume_claim);
@@ -280,8 +280,9 @@ impl Report<'_> {
             else {
                 continue;
             };
-            let trash =
-                volumes.iter().find(|one| annotation(one, CLAIM_UID) == claim.meta().uid.as_str());
+            let trash = volumes
+                .iter()
+                .find(|volume| annotation(volume, CLAIM_UID) == claim.meta().uid.as_str());
             let fate = match trash {
                 Some(entry) => {
                     format!("moves to the trash until {}", annotation(entry, PURGE_AFTER))
@@ -331,9 +332,9 @@ impl Report<'_> {
                 "side effects of webhooks, which were called as a dry run",
             ),
             (
-                written().any(|one| {
-                    one.kind().is_custom()
-                        || one
+                written().any(|object| {
+                    object.kind().is_custom()
+                        || object
                             .meta()
                             .controller()
                             .is_some_and(|owner| owner.served_kind().is_none_or(Kind::is_custom))
@@ -341,7 +342,7 @@ impl Report<'_> {
                 "what operators do with custom resources",
             ),
             (
-                written().any(|one| matches!(one.kind(), Kind::Job | Kind::CronJob)),
+                written().any(|object| matches!(object.kind(), Kind::Job | Kind::CronJob)),
                 "when Jobs start and finish",
             ),
             (run.tally.ready.keys().any(is_autoscaled), "what autoscalers decide"),

@@ -27,7 +27,7 @@ fn line(object: &Reference, message: &str) -> String {
 }
 
 fn remarks(all: &[Remark]) -> Vec<String> {
-    all.iter().map(|one| line(&one.object, &one.message)).collect()
+    all.iter().map(|remark| line(&remark.object, &remark.message)).collect()
 }
 
 fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
@@ -35,7 +35,7 @@ fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
         let mut nodes: Vec<_> = group
             .iter()
             .take(NODES_MAX)
-            .map(|one| format!("{} on {}", one.count, one.node))
+            .map(|row| format!("{} on {}", row.count, row.node))
             .collect();
         if group.len() > NODES_MAX {
             nodes.push(format!("others on {} more nodes", group.len() - NODES_MAX));
@@ -43,18 +43,18 @@ fn by_workload(verb: &str, all: &[Pods]) -> Vec<String> {
         Some(format!(
             "{}: {verb} {} ({})",
             group.first()?.workload,
-            pods(group.iter().map(|one| one.count).sum()),
+            pods(group.iter().map(|row| row.count).sum()),
             nodes.join(", ")
         ))
     };
-    all.chunk_by(|one, other| one.workload == other.workload).filter_map(line).collect()
+    all.chunk_by(|row, other| row.workload == other.workload).filter_map(line).collect()
 }
 
 impl Plan {
     /// The outcome in one sentence.
     #[must_use]
     pub fn headline(&self) -> String {
-        let total = |all: &[Pods]| all.iter().map(|one| one.count).sum::<usize>();
+        let total = |all: &[Pods]| all.iter().map(|row| row.count).sum::<usize>();
         let (started, stopped) =
             (total(&self.started), total(&self.stopped) + total(&self.preempted));
         let counts = format!(
@@ -80,16 +80,20 @@ impl Plan {
         let pending = self
             .pending
             .iter()
-            .map(|one| format!("{}: {} pending: {}", one.workload, pods(one.count), one.reason));
-        let ready = self.availability.iter().map(|one| {
+            .map(|row| format!("{}: {} pending: {}", row.workload, pods(row.count), row.reason));
+        let ready = self.availability.iter().map(|availability| {
             format!(
                 "{}: {} now, {} at the lowest, {} afterwards",
-                one.workload, one.before, one.lowest, one.after
+                availability.workload, availability.before, availability.lowest, availability.after
             )
         });
-        let outages = self.outages.iter().map(|one| line(&one.object, &one.message));
-        let outdated = self.outdated.iter().map(|one| line(&one.workload, &one.message));
-        let has_outage = self.availability.iter().any(|one| one.before > 0 && one.lowest == 0);
+        let outages = self.outages.iter().map(|outage| line(&outage.object, &outage.message));
+        let outdated =
+            self.outdated.iter().map(|outdated| line(&outdated.workload, &outdated.message));
+        let has_outage = self
+            .availability
+            .iter()
+            .any(|availability| availability.before > 0 && availability.lowest == 0);
         let all = [
             (
                 "Pods",

@@ -43,9 +43,9 @@ pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observatio
     for (name, is_up) in &mut observed.voters {
         *is_up &= !is_lost(name);
     }
-    observed.gateways.retain(|one| match one.host {
-        Host::Node => !scenario.without_nodes.contains(&one.gateway.name),
-        Host::Server => !is_lost(&one.gateway.name),
+    observed.gateways.retain(|known| match known.host {
+        Host::Node => !scenario.without_nodes.contains(&known.gateway.name),
+        Host::Server => !is_lost(&known.gateway.name),
     });
     observed
 }
@@ -120,9 +120,9 @@ impl Observer for Relevant<'_> {
             | Inquiry::Changes(_)
             | Inquiry::Rollback(_) => false,
         };
-        let passed: Vec<_> = inquiries.iter().filter(|one| matters(one)).cloned().collect();
+        let passed: Vec<_> = inquiries.iter().filter(|inquiry| matters(inquiry)).cloned().collect();
         let mut answers = self.observer.answer(&passed).into_iter();
-        inquiries.iter().map(|one| matters(one).then(|| answers.next())??).collect()
+        inquiries.iter().map(|inquiry| matters(inquiry).then(|| answers.next())??).collect()
     }
 }
 
@@ -141,9 +141,9 @@ fn classify(
 
 /// Whether a problem is that of a pod which fails already. A forecast cannot know how that pod goes on.
 fn is_of_failing_pod(context: Context<'_>, problem: &Problem) -> bool {
-    let pods = problem.chain.iter().filter(|one| one.kind == "Pod");
-    let mut real = pods.filter_map(|one| {
-        context.viewer.state.get(&Key::new(Kind::Pod, &one.namespace, &one.name))
+    let pods = problem.chain.iter().filter(|reference| reference.kind == "Pod");
+    let mut real = pods.filter_map(|reference| {
+        context.viewer.state.get(&Key::new(Kind::Pod, &reference.namespace, &reference.name))
     });
     real.any(|pod| {
         is_suspect(pod, context.now) && pod.pod().is_some_and(|view| view.node.is_some())
@@ -166,15 +166,19 @@ pub(super) fn add(
     let failing = roots
         .into_iter()
         .zip(outcomes)
-        .filter(|(_, one)| one.problems.iter().any(Problem::is_alarming));
+        .filter(|(_, outcome)| outcome.problems.iter().any(Problem::is_alarming));
     let (roots, outcomes): (Vec<&Key>, Vec<Outcome>) = failing.unzip();
     let mut new = Vec::new();
     for ((root, after), before) in
         roots.iter().zip(&outcomes).zip(classify(context, baseline, &roots, run))
     {
-        let known: Vec<_> =
-            before.problems.iter().filter(|one| one.is_alarming()).map(Problem::identity).collect();
-        for problem in after.problems.iter().filter(|one| one.is_alarming()) {
+        let known: Vec<_> = before
+            .problems
+            .iter()
+            .filter(|problem| problem.is_alarming())
+            .map(Problem::identity)
+            .collect();
+        for problem in after.problems.iter().filter(|problem| problem.is_alarming()) {
             if problem.cause == Cause::StaleConfiguration {
                 add_outdated(plan, fork, problem);
             } else if !known.contains(&problem.identity())
@@ -194,9 +198,9 @@ fn add_outages(plan: &mut Plan, entries: Vec<status::Entry>) {
         let mut listed = plan
             .pending
             .iter()
-            .map(|one| &one.workload)
-            .chain(plan.blocked.iter().map(|one| &one.object));
-        if object.kind != "Node" && !listed.any(|one| *one == object) {
+            .map(|row| &row.workload)
+            .chain(plan.blocked.iter().map(|remark| &remark.object));
+        if object.kind != "Node" && !listed.any(|reference| *reference == object) {
             let cause = entry.finding.cause;
             plan.outages.push(Outage {
                 object,
@@ -210,11 +214,11 @@ fn add_outages(plan: &mut Plan, entries: Vec<status::Entry>) {
 
 fn add_outdated(plan: &mut Plan, fork: &Fork, problem: &Problem) {
     let is_caused = fork.differences().any(|(key, ..)| problem.sources.contains(key));
-    if is_caused && plan.outdated.iter().all(|one| one.workload != problem.object) {
+    if is_caused && plan.outdated.iter().all(|outdated| outdated.workload != problem.object) {
         plan.outdated.push(Outdated {
             workload: problem.object.clone(),
             message: format!("{} To apply it: {}", problem.summary, problem.fix),
-            restart: problem.candidates.iter().flat_map(|one| one.requests.clone()).collect(),
+            restart: problem.candidates.iter().flat_map(|repair| repair.requests.clone()).collect(),
         });
     }
 }

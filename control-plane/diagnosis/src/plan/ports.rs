@@ -12,10 +12,10 @@ use super::Remark;
 pub(super) fn taken(state: &State, workload: &Key, pod: &Object) -> Option<Remark> {
     pod.pod().filter(|view| !view.host_ports.is_empty())?;
     let mut verdicts = schedule::explain(state, pod).ok()?;
-    verdicts.retain(|one| one.unfit.contains(&Unfit::Ports));
+    verdicts.retain(|verdict| verdict.unfit.contains(&Unfit::Ports));
     let table = PortTable::read(state);
     let mut holders = Vec::new();
-    for node in verdicts.iter().map(|one| &one.node) {
+    for node in verdicts.iter().map(|verdict| &verdict.node) {
         let (port, mut holder) = table.holder(node, pod)?;
         if let Holder::Object(key) = &mut holder {
             *key = owners::top(state, state.get(key)?).key().clone();

@@ -68,7 +68,8 @@ impl<'a> Simulation<'a> {
         Limits { stamper, is_overdue }: Limits<'a>,
         observer: &'a dyn Observer,
     ) -> Self {
-        let active = controllers().into_iter().filter(|one| !SKIPPED.contains(&one.name));
+        let active =
+            controllers().into_iter().filter(|controller| !SKIPPED.contains(&controller.name));
         Self {
             base: &fork.base,
             state: fork.state.clone(),
@@ -82,7 +83,7 @@ impl<'a> Simulation<'a> {
             skipped_reviews: false,
             affects_nodes: !scenario.without_nodes.is_empty(),
             leases: LeaseGrantor::default(),
-            queues: active.map(|one| (one, Keys::default())).collect(),
+            queues: active.map(|controller| (controller, Keys::default())).collect(),
             scheduler: None,
             has_backlog: false,
             written_bytes: 0,

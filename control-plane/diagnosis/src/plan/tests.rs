@@ -226,7 +226,7 @@ fn a_plan_counts_servers_and_gateways() {
     ] {
         let plan = world.plan(&world.fork(), &without(lost));
         assert_eq!(
-            plan.outages.iter().map(|one| one.root_cause).collect::<Vec<_>>(),
+            plan.outages.iter().map(|outage| outage.root_cause).collect::<Vec<_>>(),
             causes,
             "{lost:?}"
         );
@@ -280,7 +280,7 @@ fn the_health_of_a_replicated_volume_is_a_finding() {
     for (health, expected) in rows {
         change_record(&mut world, |record| record.health = health);
         let found = crate::status::survey(world.context(), None).findings;
-        assert_eq!(found.first().map(|one| one.finding.cause), expected);
+        assert_eq!(found.first().map(|entry| entry.finding.cause), expected);
     }
 
     change_record(&mut world, |record| {
@@ -288,7 +288,7 @@ fn the_health_of_a_replicated_volume_is_a_finding() {
         record.copies.entry("n2".into()).or_default().is_kept = true;
     });
     let found = crate::status::survey(world.context(), None).findings;
-    let causes: Vec<_> = found.iter().map(|one| one.finding.cause).collect();
+    let causes: Vec<_> = found.iter().map(|entry| entry.finding.cause).collect();
     assert_eq!(causes, [Cause::VolumeDiverged]);
 }
 
@@ -319,7 +319,7 @@ fn late_work_on_a_replicated_volume_is_a_warning() {
             copy.is_unchecked = is_unchecked;
         });
         let found = crate::status::survey(world.context(), None).findings;
-        let first = found.first().map(|one| (one.finding.cause, one.finding.severity));
+        let first = found.first().map(|entry| (entry.finding.cause, entry.finding.severity));
         assert_eq!(first, expected, "{name}");
     }
 }
@@ -352,24 +352,25 @@ fn the_risks_of_each_machine_follow_from_its_forecast() {
         add_database(&mut world, class);
         let state = &world.viewer.state;
         let mut pods = state.list(Kind::Pod, None);
-        let database = pods.find(|one| one.key().name.starts_with("db-")).unwrap();
+        let database = pods.find(|pod| pod.key().name.starts_with("db-")).unwrap();
         let node = database.pod().unwrap().node.as_deref();
         let found = risks::assess(world.context(), None, &world.limits());
         let of = |application: &str, machine: Option<&str>| {
             let loss = found
                 .losses
                 .iter()
-                .find(|one| one.application == application && one.machine.as_deref() == machine);
-            loss.map(|one| (short(one.downtime), one.data)).unwrap()
+                .find(|loss| loss.application == application && loss.machine.as_deref() == machine);
+            loss.map(|loss| (short(loss.downtime), loss.data)).unwrap()
         };
         assert_eq!(of("d/db", node), expected, "{class}");
         assert_eq!(of("d/db", None), ("down", Data::Lost), "{class}");
         // The only gateway is on n1.
         assert_eq!(of("d/web", Some("n1")), ("down", Data::None));
         assert_eq!(of("d/web", Some("n3")), ("up", Data::None));
-        let mut lacks: Vec<_> = found.precautions.iter().map(|one| one.kind).collect();
+        let mut lacks: Vec<_> =
+            found.precautions.iter().map(|precaution| precaution.kind).collect();
         assert_eq!(
-            lacks.extract_if(.., |one| *one == Lack::OneCopy).count(),
+            lacks.extract_if(.., |lack| *lack == Lack::OneCopy).count(),
             usize::from(class == "local")
         );
         assert_eq!(

@@ -55,8 +55,8 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
     let state = &context.viewer.state;
     let subjects = subjects(context, only);
     let schedules = backup::schedules(state);
-    let is_offsite = |one: &backup::Stored| {
-        one.status.node().is_none() && one.schedule.as_ref().is_ok_and(|own| !own.suspend)
+    let is_offsite = |stored: &backup::Stored| {
+        stored.status.node().is_none() && stored.schedule.as_ref().is_ok_and(|own| !own.suspend)
     };
     let has_offsite = schedules.iter().any(is_offsite);
     let points = points::in_namespace(state, "");
@@ -81,10 +81,12 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
                 format!("skiff backup drill {namespace} --every 7d"),
             ));
         }
-        all.extend(subject.workloads.iter().flat_map(|one| unsaved_paths(one)));
+        all.extend(subject.workloads.iter().flat_map(|workload| unsaved_paths(workload)));
         if state.list(Kind::Node, None).nth(1).is_some() {
             all.extend(subject.claims.iter().filter_map(|claim| one_copy(context, claim)));
-            all.extend(subject.workloads.iter().filter_map(|one| one_replica(subject, one)));
+            all.extend(
+                subject.workloads.iter().filter_map(|workload| one_replica(subject, workload)),
+            );
         }
     }
     all.into_iter().collect()
@@ -94,7 +96,7 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
     let Context { observed, viewer, .. } = context;
     let targets = alerts::targets(&viewer.state);
     let (heartbeats, others): (Vec<_>, Vec<_>) =
-        targets.iter().partition(|one| one.target.format == Format::Heartbeat);
+        targets.iter().partition(|stored| stored.target.format == Format::Heartbeat);
     let machines = machines(context).len();
     let rows = [
         (
@@ -134,14 +136,14 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
 
 fn no_live_restore(context: Context<'_>) -> Option<Precaution> {
     let nodes = context.viewer.state.list(Kind::Node, None);
-    let ready = nodes.filter(|one| one.node().is_some_and(|view| view.ready));
-    let inquiries: Vec<_> = ready.map(|one| Inquiry::Node(one.key().name.clone())).collect();
+    let ready = nodes.filter(|node| node.node().is_some_and(|view| view.ready));
+    let inquiries: Vec<_> = ready.map(|node| Inquiry::Node(node.key().name.clone())).collect();
     let mut answers: Vec<_> = inquiries.iter().zip(context.observer.answer(&inquiries)).collect();
     answers.retain(
         |(_, answer)| matches!(answer, Some(Answer::Node(health)) if health.lacks_live_restore),
     );
     answers.first()?;
-    let names = listed(answers.iter().filter_map(|(one, _)| one.node()));
+    let names = listed(answers.iter().filter_map(|(inquiry, _)| inquiry.node()));
     let summary = format!("A restart of Docker stops all pods on {names}.");
     let remedy = r#"In /etc/docker/daemon.json: "live-restore": true"#;
     Some(lack(Lack::NoLiveRestore, summary, remedy))
@@ -154,8 +156,9 @@ pub(super) fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precautio
         template_of(workload.kind()),
         &BTreeSet::new(),
     );
-    all.into_iter()
-        .map(|one| lack(Lack::UnsavedPath, format!("No backup has {one}."), one.remedy()))
+    all.into_iter().map(|unsaved| {
+        lack(Lack::UnsavedPath, format!("No backup has {unsaved}."), unsaved.remedy())
+    })
 }
 
 fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {

@@ -56,7 +56,7 @@ fn compose_key(object: &Object, field: &str) -> String {
     // A service may have several Services.
     let selected = object.service().and_then(|view| view.selector.get("app"));
     let name = selected.unwrap_or(&object.key().name);
-    let has = |(step, _): &&(&str, &str)| field.split(['.', '[']).any(|one| one == *step);
+    let has = |(step, _): &&(&str, &str)| field.split(['.', '[']).any(|part| part == *step);
     if let Some(service) = labels.get(VARIABLES_OF) {
         return format!("services.{service}.environment, or its env file");
     }
@@ -83,7 +83,7 @@ struct Member<'a> {
 impl Member<'_> {
     fn advice(&self, text: &str, field: &str) -> String {
         let key = compose_key(self.object, field);
-        let files = self.record.items.iter().rev().map(|one| &one.source.files);
+        let files = self.record.items.iter().rev().map(|release| &release.source.files);
         match files.into_iter().find(|all| !all.is_empty()) {
             Some(files) => {
                 format!("{text}. In {}: {key}. Then run `skiff compose up`.", files.join(" or "))
@@ -112,7 +112,11 @@ impl Member<'_> {
             );
             // The command has said so, and the previous release runs on.
             if self.record.current().is_some()
-                && self.record.items.last().is_some_and(|one| one.outcome != Outcome::Running)
+                && self
+                    .record
+                    .items
+                    .last()
+                    .is_some_and(|release| release.outcome != Outcome::Running)
             {
                 problem.severity = skiff_api::finding::Severity::Info;
             }
@@ -134,7 +138,7 @@ impl Classifier<'_> {
         let object = self.get(key)?;
         let project = object.meta().labels.get(COMPOSE_PROJECT)?;
         let stored = self.get(&release::key(Kind::ConfigMap, &key.namespace, project));
-        let record = stored.and_then(|one| Record::read(&one.to_value()).ok());
+        let record = stored.and_then(|config_map| Record::read(&config_map.to_value()).ok());
         Some(Member {
             object,
             flags: format!("-p {project} -n {}", key.namespace),

@@ -43,14 +43,14 @@ impl<'a> Classifier<'a> {
         let key = claim.key();
         let value = claim.parse::<PersistentVolumeClaim>();
         let mut found = self.findings_about(&key.into());
-        for full in found.iter_mut().filter(|one| one.cause == Cause::VolumeFilling) {
+        for full in found.iter_mut().filter(|problem| problem.cause == Cause::VolumeFilling) {
             full.cause = Cause::VolumeFull;
             full.field = Some("spec.resources.requests.storage".into());
             full.candidates.extend(enlargement(claim).testable());
         }
         let report = holds(&value, "NeedsAttention", "True");
-        let reason = report.map_or("", |one| one.reason());
-        let message = report.map_or("", |one| one.message());
+        let reason = report.map_or("", |condition| condition.reason());
+        let message = report.map_or("", |condition| condition.message());
         match (value.status().phase(), reason) {
             ("Bound", "NodeNotReady" | "NodeGone" | "DataMissing" | "DataSuperseded")
             | ("Lost", _) => {
@@ -96,7 +96,7 @@ impl<'a> Classifier<'a> {
             };
             let pod = pod.parse::<Pod>();
             let volumes = pod.spec().volumes();
-            let failed = volumes.iter().find(|one| one.name() == name)?;
+            let failed = volumes.iter().find(|volume| volume.name() == name)?;
             (volume::claim_name(&pod, failed)? == *key.name).then(|| {
                 let problem = self.unusable_claim(key, pod.spec().node_name());
                 problem.seen(latest.message())
@@ -134,7 +134,7 @@ impl<'a> Classifier<'a> {
             volumes.any(|volume| volume.persistent_volume_claim().claim_name() == &*key.name)
         };
         if let Some(user) =
-            self.templates(&key.namespace).iter().find(|one| mounts_it(&one.workload))
+            self.templates(&key.namespace).iter().find(|template| mounts_it(&template.workload))
         {
             self.checked(format!("It will be bound when {} starts a pod.", user.title()));
             return Vec::new();
@@ -156,17 +156,18 @@ impl<'a> Classifier<'a> {
         let mut related: Vec<_> = self
             .state
             .list(Kind::PersistentVolume, None)
-            .map(|one| (one, one.parse::<PersistentVolume>()))
+            .map(|volume| (volume, volume.parse::<PersistentVolume>()))
             .collect();
-        let is_own = |one: &Value| volume::claim_ref(one).as_ref() == Some(key);
-        related.retain(|(_, one)| match wanted {
-            _ if !json::annotation(one, volume::COPY_OF).is_empty() => false,
-            "" => one.spec().storage_class_name() == class,
-            name => json::name(one) == name,
+        let is_own = |volume: &Value| volume::claim_ref(volume).as_ref() == Some(key);
+        related.retain(|(_, volume)| match wanted {
+            _ if !json::annotation(volume, volume::COPY_OF).is_empty() => false,
+            "" => volume.spec().storage_class_name() == class,
+            name => json::name(volume) == name,
         });
-        related.sort_by_key(|(_, one)| (!is_own(one), volume::claim_ref(one).is_some()));
-        let visible = related.first().filter(|(one, _)| self.viewer.may_get(one.key()));
-        if let Some((object, found)) = visible.filter(|(_, one)| one.status().phase() == "Released")
+        related.sort_by_key(|(_, volume)| (!is_own(volume), volume::claim_ref(volume).is_some()));
+        let visible = related.first().filter(|(object, _)| self.viewer.may_get(object.key()));
+        if let Some((object, found)) =
+            visible.filter(|(_, volume)| volume.status().phase() == "Released")
         {
             return released(object, found, is_own(found).then(|| rebinding(object)).flatten());
         }
@@ -192,7 +193,7 @@ impl<'a> Classifier<'a> {
         let free = self
             .list(Kind::PersistentVolume, "")
             .into_iter()
-            .find(|one| one.parse_status::<PersistentVolumeStatus>().phase() == "Available");
+            .find(|volume| volume.parse_status::<PersistentVolumeStatus>().phase() == "Available");
         Some(offer(&free?.parse()))
     }
 

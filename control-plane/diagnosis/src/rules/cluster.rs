@@ -66,11 +66,13 @@ impl Classifier<'_> {
 
     /// The problems that a survey does not reach from its objects. The caller checks the permissions.
     pub(crate) fn cluster(&self) -> Vec<Problem> {
-        let is_reached =
-            |one: &Reference| ["Service", "PersistentVolumeClaim"].contains(&one.kind.as_str());
-        let others = self.all_findings().keys().filter(|one| !is_reached(one));
-        let mut found: Vec<_> = others.flat_map(|one| self.findings_about(one)).collect();
-        found.extend(self.observed.panics.iter().map(|one| self.panic(one)));
+        let is_reached = |reference: &Reference| {
+            ["Service", "PersistentVolumeClaim"].contains(&reference.kind.as_str())
+        };
+        let others = self.all_findings().keys().filter(|reference| !is_reached(reference));
+        let mut found: Vec<_> =
+            others.flat_map(|reference| self.findings_about(reference)).collect();
+        found.extend(self.observed.panics.iter().map(|panic| self.panic(panic)));
         if self.viewer.is_admin() {
             found.extend(images::find(self.state).into_iter().map(Problem::from));
             found.extend(
@@ -152,7 +154,7 @@ impl Classifier<'_> {
         let mut findings = machines::node(
             self.state,
             node,
-            health.as_ref().map(|one| one.disks),
+            health.as_ref().map(|health| health.disks),
             self.observed,
             self.now,
         );
@@ -181,8 +183,8 @@ impl Classifier<'_> {
     }
 
     pub(super) fn panics_on(&self, key: &Key) -> Vec<Problem> {
-        let own = self.observed.panics.iter().filter(|one| one.key.as_ref() == Some(key));
-        own.map(|one| self.panic(one)).collect()
+        let own = self.observed.panics.iter().filter(|panic| panic.key.as_ref() == Some(key));
+        own.map(|panic| self.panic(panic)).collect()
     }
 
     fn panic(&self, panicked: &Panicked) -> Problem {

@@ -54,7 +54,7 @@ impl Pod<'_> {
             };
             let status = items(&self.value, list)
                 .iter()
-                .find(|one| ContainerStatus::of(one).name() == spec.name());
+                .find(|status| ContainerStatus::of(status).name() == spec.name());
             Container {
                 pod: self,
                 spec,
@@ -73,45 +73,52 @@ impl Pod<'_> {
         let has_ended = self.object.pod()?.phase.is_terminal();
         let all: Vec<_> = self
             .containers()
-            .filter(|one| !has_ended || one.spec.restart_policy() != "Always")
+            .filter(|container| !has_ended || container.spec.restart_policy() != "Always")
             .collect();
-        let failure = all.iter().find_map(|one| one.cannot_start().or_else(|| one.exited()));
+        let failure = all
+            .iter()
+            .find_map(|container| container.cannot_start().or_else(|| container.exited()));
         failure
             .or_else(|| {
-                Some(self.delayed_by(
-                    all.iter().filter_map(Container::unready).min_by_key(|one| one.severity)?,
-                ))
+                Some(
+                    self.delayed_by(
+                        all.iter()
+                            .filter_map(Container::unready)
+                            .min_by_key(|problem| problem.severity)?,
+                    ),
+                )
             })
             .or_else(|| self.lingering(&all))
     }
 
     /// The problems of a pod whose containers all run and are ready.
     pub(super) fn impaired_containers(&self) -> Vec<Problem> {
-        let running = self.containers().filter(|one| one.running_since().is_some());
-        running.flat_map(|one| one.impaired()).chain(self.denied()).collect()
+        let running = self.containers().filter(|container| container.running_since().is_some());
+        running.flat_map(|container| container.impaired()).chain(self.denied()).collect()
     }
 
     /// Explains `symptom`, a failure that clients see although the pod is ready.
     pub(super) fn misbehaving(&self, symptom: Problem) -> Problem {
-        let running = self.containers().filter(|one| one.running_since().is_some());
-        let all = running.map(|one| (one.output(Run::LastMinute), one));
+        let running = self.containers().filter(|container| container.running_since().is_some());
+        let all = running.map(|container| (container.output(Run::LastMinute), container));
         // The first container is usually the application.
         let Some((output, container)) = all.min_by_key(|(output, _)| !output.has_error()) else {
             return symptom;
         };
         let cause = container.explain(&output).or_else(|| container.limited());
-        let local = || self.containers().find_map(|one| one.local_address());
+        let local = || self.containers().find_map(|container| container.local_address());
         conclude(symptom, cause.or_else(|| container.changed()).or_else(local), &output)
     }
 
     /// A pod that is meant to end, in which a helper outlives the first container.
     fn lingering(&self, all: &[Container<'_>]) -> Option<Problem> {
-        let mut ordinary = all.iter().filter(|one| one.pointer.starts_with("/spec/containers"));
-        let (done, at) = ordinary
-            .clone()
-            .find_map(|one| Some((one, one.status.state().terminated().finished_at()?)))?;
-        let running = ordinary.find(|one| {
-            one.running_since().is_some() && self.value.spec().restart_policy() != "Always"
+        let mut ordinary =
+            all.iter().filter(|container| container.pointer.starts_with("/spec/containers"));
+        let (done, at) = ordinary.clone().find_map(|container| {
+            Some((container, container.status.state().terminated().finished_at()?))
+        })?;
+        let running = ordinary.find(|container| {
+            container.running_since().is_some() && self.value.spec().restart_policy() != "Always"
         })?;
         let waited = self.rules.now.since(at);
         let what = format!(
@@ -192,7 +199,7 @@ impl Container<'_> {
 
     /// The pod's other containers.
     fn others(&self) -> impl Iterator<Item = Container<'_>> {
-        self.pod.containers().filter(|one| one.name != self.name)
+        self.pod.containers().filter(|container| container.name != self.name)
     }
 
     /// Its output, without the errors that a ready pod of another version prints too.
@@ -228,7 +235,7 @@ impl Container<'_> {
         self.spec
             .ports()
             .iter()
-            .filter_map(|one| u16::try_from(one.container_port_json().as_u64()?).ok())
+            .filter_map(|port| u16::try_from(port.container_port_json().as_u64()?).ok())
     }
 
     /// The container's Events, newest first.
@@ -264,7 +271,8 @@ impl Container<'_> {
         // Asks for the container's facts in the same round as for its output.
         self.environment();
         let is_unrelated = output.has_error() && !output.has(Complaint::Forbidden);
-        let denied = self.pod.denied().map(|one| if is_unrelated { one.guessed() } else { one });
+        let denied =
+            self.pod.denied().map(|problem| if is_unrelated { problem.guessed() } else { problem });
         // A value with a defect also explains the missing file or host that it names.
         let found = self.malformed_value(output).into_iter();
         let rules = [
@@ -282,11 +290,12 @@ impl Container<'_> {
             Self::rejected_value,
         ];
         let found = found.chain(rules.into_iter().filter_map(|rule| rule(self, output)));
-        found.chain(denied).min_by_key(|one| one.grade == Grade::Guessed)
+        found.chain(denied).min_by_key(|problem| problem.grade == Grade::Guessed)
     }
 
     fn observed_cause(&self, output: &Output) -> Option<Problem> {
-        self.explain(output).filter(|one| one.grade != Grade::Guessed && !one.is_passing())
+        self.explain(output)
+            .filter(|problem| problem.grade != Grade::Guessed && !problem.is_passing())
     }
 
     /// The problems of a container that is ready. Its errors are one only with an observed cause.

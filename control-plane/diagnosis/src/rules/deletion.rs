@@ -92,8 +92,8 @@ impl<'a> Classifier<'a> {
             None if key.kind == Kind::PersistentVolumeClaim => self.users_of(key),
             None => self.state.owned_by(&object.meta().uid).collect(),
         };
-        let awaited = awaited.into_iter().filter(|one| one.meta().deletion.is_some());
-        found.extend(awaited.take(AWAITED_MAX).flat_map(|one| self.follow(one)));
+        let awaited = awaited.into_iter().filter(|object| object.meta().deletion.is_some());
+        found.extend(awaited.take(AWAITED_MAX).flat_map(|object| self.follow(object)));
         found.extend(self.claim_in_use(object));
         if found.is_empty() {
             found.push(self.own_deletion(object));
@@ -102,7 +102,7 @@ impl<'a> Classifier<'a> {
     }
 
     fn claim_in_use(&self, claim: &Object) -> Option<Problem> {
-        claim.meta().finalizers.iter().find(|one| ***one == *CLAIM_PROTECTION)?;
+        claim.meta().finalizers.iter().find(|finalizer| ***finalizer == *CLAIM_PROTECTION)?;
         let pod =
             self.users_of(claim.key()).into_iter().find(|pod| pod.meta().deletion.is_none())?;
         let summary = format!(
@@ -126,14 +126,14 @@ impl<'a> Classifier<'a> {
         }
         if meta.finalizers.is_empty() || self.now < due {
             let conditions =
-                value.status().conditions().iter().filter(|one| one.status() == "True");
+                value.status().conditions().iter().filter(|condition| condition.status() == "True");
             let advice = if is_in_time {
                 "Wait for its grace period to end."
             } else {
                 "The deletion is overdue. For a pod, check Docker and the agent's log on its node."
             };
             return Problem::new(Cause::Terminating, key, "", format!("{name} is being deleted."))
-                .seen_all(conditions.map(|one| one.message().to_owned()))
+                .seen_all(conditions.map(|condition| condition.message().to_owned()))
                 .info_if(is_in_time)
                 .fix(advice);
         }

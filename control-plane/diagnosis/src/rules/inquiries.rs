@@ -45,11 +45,11 @@ impl Classifier<'_> {
         let nodes = self
             .state
             .list(Kind::Node, None)
-            .filter(|one| one.node().is_some_and(|view| view.ready))
+            .filter(|node| node.node().is_some_and(|view| view.ready))
             .map(|node| Inquiry::Node(Arc::clone(&node.key().name)));
         let servers = self.observed.server_addresses.keys().cloned().map(Inquiry::Server);
         let all = nodes.chain(servers).chain([Inquiry::Denials]);
-        self.wanted.borrow_mut().extend(all.map(|one| (one.id(), one)));
+        self.wanted.borrow_mut().extend(all.map(|inquiry| (inquiry.id(), inquiry)));
         self.inquire();
     }
 

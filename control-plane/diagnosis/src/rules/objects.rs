@@ -85,13 +85,14 @@ impl Classifier<'_> {
         let routes = [Kind::Service, Kind::Ingress].map(|kind| self.list(kind, &key.namespace));
         let users = templates
             .iter()
-            .map(|one| &one.workload)
+            .map(|template| &template.workload)
             .chain(routes.into_iter().flatten())
-            .filter(|one| {
-                !matches!(key.kind, Kind::Secret | Kind::ConfigMap) || may_contain(one, &key.name)
+            .filter(|object| {
+                !matches!(key.kind, Kind::Secret | Kind::ConfigMap)
+                    || may_contain(object, &key.name)
             });
-        let mut found: Vec<_> = users.flat_map(|one| self.follow(one)).collect();
-        found.retain(|one| one.sources.contains(key));
+        let mut found: Vec<_> = users.flat_map(|user| self.follow(user)).collect();
+        found.retain(|problem| problem.sources.contains(key));
         if found.is_empty() {
             self.checked("No workload, Service or Ingress of its namespace fails because of it.");
         }
@@ -103,10 +104,10 @@ impl Classifier<'_> {
             [Kind::Pod, Kind::Service, Kind::Ingress, Kind::PersistentVolumeClaim];
         let owned = self.state.owned_by(&object.meta().uid);
         let parts: Vec<_> = owned
-            .filter(|one| WORKLOADS.contains(&one.kind()) || PARTS.contains(&one.kind()))
+            .filter(|object| WORKLOADS.contains(&object.kind()) || PARTS.contains(&object.kind()))
             .collect();
-        let mut found: Vec<_> = parts.iter().flat_map(|one| self.follow(one)).collect();
-        found.retain(|one| one.is_alarming() || one.is_passing());
+        let mut found: Vec<_> = parts.iter().flat_map(|part| self.follow(part)).collect();
+        found.retain(|problem| problem.is_alarming() || problem.is_passing());
         if found.is_empty() {
             found.extend(self.conditions(object, value));
         }
@@ -254,7 +255,7 @@ impl Classifier<'_> {
 /// Whether the status of an object of any kind has a bad or false condition, or the phase `Failed`.
 pub(super) fn reports_trouble(status: &Value) -> bool {
     let status = PodStatus::of(status);
-    let has_false = all_conditions(status).any(|one| one.status() == "False");
+    let has_false = all_conditions(status).any(|condition| condition.status() == "False");
     has_false || bad_condition(status).is_some() || status.phase() == "Failed"
 }
 
@@ -265,8 +266,8 @@ fn all_conditions(status: &PodStatus) -> impl Iterator<Item = &Condition> {
 }
 
 fn bad_condition(status: &PodStatus) -> Option<&Condition> {
-    all_conditions(status).find(|one| match one.status() {
-        "True" => BAD.contains(&one.type_()),
-        _ => GOOD.contains(&one.type_()),
+    all_conditions(status).find(|condition| match condition.status() {
+        "True" => BAD.contains(&condition.type_()),
+        _ => GOOD.contains(&condition.type_()),
     })
 }

@@ -104,8 +104,8 @@ impl Classifier<'_> {
         };
         let is_limited = self
             .node_health(node)
-            .is_some_and(|health| health.limited.iter().any(|one| one.pod == uid));
-        is_limited || self.denials().iter().any(|one| one.pod == uid)
+            .is_some_and(|health| health.limited.iter().any(|limited| limited.pod == uid));
+        is_limited || self.denials().iter().any(|denial| denial.pod == uid)
     }
 
     pub(super) fn pod(&self, object: &Object) -> Vec<Problem> {
@@ -140,9 +140,9 @@ impl Classifier<'_> {
         }
         self.checked(format!("It is running and ready on {node}."));
         let mut found = pod.claims();
-        found.retain(|one| {
+        found.retain(|problem| {
             matches!(
-                one.cause,
+                problem.cause,
                 Cause::VolumeFull
                     | Cause::VolumeUnavailable
                     | Cause::VolumeDamaged
@@ -166,7 +166,7 @@ impl Classifier<'_> {
             // A survey reaches the claims by itself.
             if self.purpose == Purpose::Question {
                 let claims = self.open(pod).claims().into_iter();
-                found.extend(claims.filter(|one| one.cause == Cause::VolumeUnavailable));
+                found.extend(claims.filter(|problem| problem.cause == Cause::VolumeUnavailable));
             }
             return found;
         }
@@ -222,7 +222,7 @@ impl Pod<'_> {
             Cause::BackupFailed,
             Cause::BackupOverdue,
         ];
-        self.claims().into_iter().filter(|one| !HARMLESS.contains(&one.cause)).collect()
+        self.claims().into_iter().filter(|problem| !HARMLESS.contains(&problem.cause)).collect()
     }
 
     fn rejected(&self, rejection: Rejection) -> Problem {
@@ -292,10 +292,10 @@ impl Pod<'_> {
             StorageLimit::Pod => None,
         };
         let own = containers(&self.value)
-            .filter(|one| container.is_none_or(|name| at(&self.value, one)["name"] == **name));
+            .filter(|other| container.is_none_or(|name| at(&self.value, other)["name"] == **name));
         let pointer = own
-            .map(|one| one + "/resources/limits/ephemeral-storage")
-            .find(|one| at(&self.value, one).is_string())?;
+            .map(|container| container + "/resources/limits/ephemeral-storage")
+            .find(|pointer| at(&self.value, pointer).is_string())?;
         Some((Cause::PodFailed, pointer, "its ephemeral-storage limit".to_owned()))
     }
 
@@ -312,8 +312,8 @@ impl Pod<'_> {
             .iter()
             .copied()
             .flatten()
-            .map(|one| ContainerStatus::of(one).state().waiting().message());
-        let message = messages.find(|one| !one.is_empty()).unwrap_or(latest.message());
+            .map(|status| ContainerStatus::of(status).state().waiting().message());
+        let message = messages.find(|message| !message.is_empty()).unwrap_or(latest.message());
         let is_pending = self.value.status().phase() != "Running";
         let waited = self.rules.now.since(self.unready_since());
         let describe = format!("See its Events: {}", command("describe", self.object.key()));

@@ -26,13 +26,13 @@ fn role_of(binding: &Key, value: &RoleBinding) -> Key {
 }
 
 fn accounts_of(binding: &Key, value: &RoleBinding) -> Vec<Key> {
-    let accounts = value.subjects().iter().filter(|one| one.kind() == "ServiceAccount");
+    let accounts = value.subjects().iter().filter(|subject| subject.kind() == "ServiceAccount");
     accounts
-        .map(|one| {
+        .map(|subject| {
             Key::new(
                 Kind::ServiceAccount,
-                one.namespace_opt().unwrap_or(&binding.namespace),
-                one.name(),
+                subject.namespace_opt().unwrap_or(&binding.namespace),
+                subject.name(),
             )
         })
         .collect()
@@ -44,7 +44,7 @@ impl Classifier<'_> {
         let role = role_of(key, value);
         let accounts = accounts_of(key, value);
         let lacks_all = accounts.len() == value.subjects().len()
-            && accounts.iter().all(|one| self.is_missing(one));
+            && accounts.iter().all(|key| self.is_missing(key));
         let missing =
             self.is_missing(&role).then_some(&role).or(accounts.first().filter(|_| lacks_all));
         let Some(missing) = missing else {
@@ -74,13 +74,13 @@ impl Classifier<'_> {
         let rule = content
             .rules()
             .iter()
-            .find(|rule| rule.resources().iter().any(|one| resembles(one, resource)));
+            .find(|rule| rule.resources().iter().any(|other| resembles(other, resource)));
         if !accounts.contains(account) {
             let is_local = binding.key().namespace == account.namespace;
-            let is_near = |one: &&Key| {
+            let is_near = |key: &&Key| {
                 is_local
-                    || one.namespace == account.namespace
-                    || (one.name == account.name && &*one.name != "default")
+                    || key.namespace == account.namespace
+                    || (key.name == account.name && &*key.name != "default")
             };
             let other = accounts.iter().find(is_near)?;
             rule?;
@@ -91,7 +91,7 @@ impl Classifier<'_> {
             ));
         }
         let has = |rule: &Value, list: &str, word: &str| {
-            texts(rule, list).any(|one| one == word || one == "*")
+            texts(rule, list).any(|text| text == word || text == "*")
         };
         let why = match rule {
             _ if self.is_missing(&role) => "does not exist".to_owned(),
@@ -117,7 +117,7 @@ impl Pod<'_> {
     pub(super) fn denied(&self) -> Option<Problem> {
         let rules = self.rules;
         let all = rules.viewer.may("get", self.object.key(), "log").then(|| rules.denials())?;
-        let denial = all.iter().find(|one| one.pod == self.object.meta().uid.as_str())?;
+        let denial = all.iter().find(|denial| denial.pod == self.object.meta().uid.as_str())?;
         let [verb, group, resource, subresource, namespace, name] = &denial.request;
         let name = Some(name.as_str()).filter(|name| !name.is_empty());
         let action = Action { subresource, ..Action::new(verb, group, resource, name) };
@@ -149,8 +149,10 @@ impl Pod<'_> {
             rules.list(Kind::RoleBinding, &account.namespace),
             rules.list(Kind::ClusterRoleBinding, ""),
         ];
-        let misses =
-            bindings.iter().flatten().filter_map(|one| rules.near_miss(one, account, denial));
+        let misses = bindings
+            .iter()
+            .flatten()
+            .filter_map(|binding| rules.near_miss(binding, account, denial));
         misses.take(BINDINGS_SHOWN).collect()
     }
 }

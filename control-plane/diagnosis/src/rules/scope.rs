@@ -45,7 +45,7 @@ fn has_ready_endpoint(slice: &Object) -> bool {
     struct HasReady(bool);
     let Ok(known) = slice.cached(|| {
         let slice = slice.parse::<EndpointSlice>();
-        let is_ready = slice.endpoints().iter().any(|one| one.conditions().ready());
+        let is_ready = slice.endpoints().iter().any(|endpoint| endpoint.conditions().ready());
         Ok::<_, Infallible>(HasReady(is_ready))
     });
     known.0
@@ -60,7 +60,8 @@ fn is_required(state: &State, object: &Object) -> Option<bool> {
         kind if WORKLOADS.contains(&kind) && owners::parent(state, object).is_some() => None,
         Kind::Deployment => {
             let status = object.parse_status::<WorkloadStatus>();
-            let has_failure = status.conditions().iter().any(|one| one.status() == "False");
+            let has_failure =
+                status.conditions().iter().any(|condition| condition.status() == "False");
             Some(status.has_unavailable_replicas() || has_failure)
         }
         Kind::Job => (!object.has_condition("Complete")).then_some(true),
@@ -173,7 +174,7 @@ impl<'a> Scope<'a> {
         let quiet = self
             .quiet
             .iter()
-            .map(|one| one.key())
+            .map(|object| object.key())
             .filter(|_| purpose != Purpose::LargeSurvey)
             .filter(|key| !self.required.contains(key));
         let mut all: Vec<_> = self.required.iter().copied().chain(quiet).collect();

@@ -64,7 +64,7 @@ impl Classifier<'_> {
             }
             _ => self.replicas(object, &value),
         };
-        if found.iter().all(|one| one.cause == Cause::StaleConfiguration) {
+        if found.iter().all(|problem| problem.cause == Cause::StaleConfiguration) {
             found.splice(
                 ..0,
                 self.next_pod(object, &value).map(|mut problem| {
@@ -131,18 +131,18 @@ impl Classifier<'_> {
         if is_complete {
             self.checked(counts);
             let autoscaler = autoscaler_of(self.state, object.key())
-                .filter(|one| self.viewer.may_get(one.key()));
+                .filter(|object| self.viewer.may_get(object.key()));
             found.extend(
                 autoscaler
                     .into_iter()
-                    .flat_map(|one| self.follow(one))
+                    .flat_map(|object| self.follow(object))
                     .filter(Problem::is_alarming),
             );
             return found;
         }
         if has_old || updated < ready {
             // The rollout replaces the pods that hold old values.
-            found.retain(|one| one.cause != Cause::StaleConfiguration);
+            found.retain(|problem| problem.cause != Cause::StaleConfiguration);
         }
         if found.is_empty() || holds(value, "ReplicaFailure", "True").is_some() {
             found.splice(..0, self.uncreated(object, value));
@@ -168,7 +168,8 @@ impl Classifier<'_> {
         }
         let autoscaler = autoscaler_of(self.state, key);
         if owners::parent(self.state, object).is_some()
-            || autoscaler.is_some_and(|one| one.annotation(skiff_api::usage::ZERO_AFTER).is_some())
+            || autoscaler
+                .is_some_and(|object| object.annotation(skiff_api::usage::ZERO_AFTER).is_some())
         {
             self.checked("Its controller has scaled it to zero.");
             return None;

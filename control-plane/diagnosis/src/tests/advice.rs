@@ -211,6 +211,6 @@ fn a_pod_without_a_workload_does_not_survive_its_machine() {
     let spec = json!({"nodeName": "n1", "containers": [{"name": "c", "image": "i:1"}]});
     world.apply(Kind::Pod, "p", json!({"spec": spec}));
     let risks = crate::risks::assess(world.context(), None, &world.limits());
-    let loss = risks.losses.iter().find(|one| one.machine.as_deref() == Some("n1")).unwrap();
+    let loss = risks.losses.iter().find(|loss| loss.machine.as_deref() == Some("n1")).unwrap();
     assert_eq!(loss.downtime, crate::risks::Downtime::UntilRepaired);
 }

@@ -35,12 +35,15 @@ fn world(objects: Vec<Given>) -> World {
 fn listed(world: &World) -> String {
     let traffic = |_: &_| Some(Traffic { requests: 3, errors: 1 });
     let found = applications::list(&world.viewer, None, &[], &traffic).items;
-    let lines = found.iter().map(|one| {
-        let mut words: Vec<_> =
-            one.members.iter().map(|member| format!("{}/{}", member.kind, member.name)).collect();
-        words.extend(one.routes.iter().map(|route| route.url.clone()));
-        words.extend(one.traffic.map(|traffic| traffic.requests.to_string()));
-        format!("{} {}: {}", one.origin, one.name, words.join(" "))
+    let lines = found.iter().map(|application| {
+        let mut words: Vec<_> = application
+            .members
+            .iter()
+            .map(|member| format!("{}/{}", member.kind, member.name))
+            .collect();
+        words.extend(application.routes.iter().map(|route| route.url.clone()));
+        words.extend(application.traffic.map(|traffic| traffic.requests.to_string()));
+        format!("{} {}: {}", application.origin, application.name, words.join(" "))
     });
     lines.into_iter().collect::<Vec<_>>().join("; ")
 }

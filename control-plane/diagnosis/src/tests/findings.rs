@@ -147,7 +147,7 @@ fn objects_have_the_expected_findings() {
     ];
     for (name, objects, expected) in cases {
         let found = find(objects, &Observations::default());
-        let causes: Vec<Cause> = found.iter().map(|one| one.cause).collect();
+        let causes: Vec<Cause> = found.iter().map(|finding| finding.cause).collect();
         assert_eq!(causes, expected, "{name}");
         assert!(!format!("{found:?}").contains("private"), "{name}");
     }
@@ -195,8 +195,8 @@ fn an_agent_has_a_minute_to_start() {
     ];
     for (name, node, severity, words) in cases {
         let found = find(vec![node], &Observations::default());
-        assert_eq!(found.first().map(|one| one.severity), severity, "{name}");
-        assert!(found.iter().all(|one| one.remedy.contains(words)), "{name}: {found:?}");
+        assert_eq!(found.first().map(|finding| finding.severity), severity, "{name}");
+        assert!(found.iter().all(|finding| finding.remedy.contains(words)), "{name}: {found:?}");
     }
 }
 
@@ -214,7 +214,7 @@ fn the_remedy_for_a_lost_host_removes_all_of_it() {
         };
         let found = find(vec![node(ready, "")], &observed);
         let end = format!("lost for good: skiff {command}");
-        let is_right = found.iter().all(|one| one.remedy.ends_with(&end));
+        let is_right = found.iter().all(|finding| finding.remedy.ends_with(&end));
         assert!(is_right && !found.is_empty(), "{name}: {found:?}");
     }
 }
@@ -256,7 +256,7 @@ fn a_users_last_certificate_is_reported_before_it_expires() {
     for (name, certificates, expected) in rows {
         let records = certificates.iter().map(record).collect();
         let found = find(records, &Observations::default());
-        assert_eq!(found.first().map(|one| one.severity), expected, "{name}");
+        assert_eq!(found.first().map(|finding| finding.severity), expected, "{name}");
     }
 }
 
@@ -303,7 +303,7 @@ fn addresses_that_do_not_work_are_findings() {
         };
         let endpoints = object(Kind::Endpoints, "s", json!({"subsets": [{"addresses": []}]}));
         let found = find([objects, vec![endpoints]].concat(), &observed);
-        let causes: Vec<Cause> = found.iter().map(|one| one.cause).collect();
+        let causes: Vec<Cause> = found.iter().map(|finding| finding.cause).collect();
         assert_eq!(causes, expected.as_slice(), "{name}");
     }
 }
@@ -344,7 +344,7 @@ fn a_panic_is_a_finding() {
         };
         let found = find(vec![], &Observations { panics: vec![panic], ..Observations::default() });
         assert_eq!(
-            found.iter().map(|one| (one.cause, one.severity)).collect::<Vec<_>>(),
+            found.iter().map(|finding| (finding.cause, finding.severity)).collect::<Vec<_>>(),
             [(Cause::ControllerFailing, severity)]
         );
         assert!(!format!("{found:?}").contains("private"));
@@ -380,7 +380,7 @@ fn failed_and_late_backups_are_findings() {
             fork.state.objects().map(skiff_api::Object::to_value).collect(),
             &Observations::default(),
         );
-        assert_eq!(found.first().map(|one| one.cause), expected, "{name}");
+        assert_eq!(found.first().map(|finding| finding.cause), expected, "{name}");
     }
 }
 
@@ -404,7 +404,11 @@ fn severity_follows_the_remaining_margin() {
         ("more free than there is", disk(u64::MAX), None),
     ];
     for (name, observed, expected) in cases {
-        assert_eq!(find_in(vec![], observed).first().map(|one| one.severity), expected, "{name}");
+        assert_eq!(
+            find_in(vec![], observed).first().map(|finding| finding.severity),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -474,7 +478,7 @@ fn a_failing_target_is_a_problem_but_no_alert() {
         let mut secret = object(Kind::Secret, "skiff-alert-t", json!({"data": data}));
         secret["metadata"]["namespace"] = alerts::NAMESPACE.into();
         let found = find(vec![secret], &Observations::default());
-        assert_eq!(found.iter().filter(|one| one.is_problem()).count(), expected);
+        assert_eq!(found.iter().filter(|finding| finding.is_problem()).count(), expected);
         assert!(!format!("{found:?}").contains("private"));
         assert_eq!(notifications(|_| found.clone()), []);
     }
@@ -523,9 +527,9 @@ fn a_clock_is_wrong_if_it_differs_from_most_machines() {
             recording.answers.insert(format!("server {server}"), Answer::Server(health(skew)));
         }
         let found = find_in(vec![], recording);
-        assert!(found.iter().all(|one| one.cause == Cause::ClockSkew), "{name}");
+        assert!(found.iter().all(|finding| finding.cause == Cause::ClockSkew), "{name}");
         assert_eq!(
-            found.iter().map(|one| &*one.object.name).collect::<Vec<_>>(),
+            found.iter().map(|finding| &*finding.object.name).collect::<Vec<_>>(),
             expected,
             "{name}"
         );
@@ -542,7 +546,7 @@ fn unfinished_updates_are_shown_but_are_no_problem() {
     let found = find_in(vec![], recording);
     let expected = [Cause::RebootRequired, Cause::PackageUnused, Cause::UpgradeUnconfirmed];
     assert_eq!(
-        found.iter().map(|one| (one.cause, one.severity)).collect::<Vec<_>>(),
+        found.iter().map(|finding| (finding.cause, finding.severity)).collect::<Vec<_>>(),
         expected.map(|cause| (cause, Severity::Info))
     );
 }
@@ -565,7 +569,7 @@ fn a_back_off_that_a_prune_has_ended_is_a_crash_loop() {
         let mut event = back_off();
         event["lastTimestamp"] = ago(age).into();
         let found = find(vec![pod.clone(), event], &Observations::default());
-        assert_eq!(found.first().map(|one| one.cause), expected, "{age}");
+        assert_eq!(found.first().map(|finding| finding.cause), expected, "{age}");
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{Grade, Problem};
 /// Admission checks a Service's address against the cluster's range, which a recording lacks.
 fn allow_cluster_ips(world: &mut World) {
     let mut fork = world.fork();
-    let ip = fork.state.objects().find_map(|one| one.service()?.cluster_ips.first().copied());
+    let ip = fork.state.objects().find_map(|object| object.service()?.cluster_ips.first().copied());
     let Some(range) = ip.map(|ip| ipnet::IpNet::new(ip, 16).unwrap().trunc()) else {
         return;
     };
@@ -62,20 +62,20 @@ fn replay(path: &Path) -> Result<(), String> {
         includes_routes: true,
         client: client.and_then(|key| world.viewer.state.get(&key).cloned()),
     })?;
-    let answer = found.as_ref().map_or(String::new(), |one| {
-        assert_ne!(one.grade, Grade::Guessed, "{path:?}");
-        let (mark, one) = one
+    let answer = found.as_ref().map_or(String::new(), |problem| {
+        assert_ne!(problem.grade, Grade::Guessed, "{path:?}");
+        let (mark, other) = problem
             .guess
             .as_deref()
-            .filter(|guess| guess.cause != one.cause)
-            .map_or(("", one), |guess| ("perhaps ", guess));
-        let field = one.field.as_deref().unwrap_or("");
-        format!("{mark}{:?} {}/{} {field}", one.cause, one.object.kind, one.object.name)
+            .filter(|guess| guess.cause != problem.cause)
+            .map_or(("", problem), |guess| ("perhaps ", guess));
+        let field = other.field.as_deref().unwrap_or("");
+        format!("{mark}{:?} {}/{} {field}", other.cause, other.object.kind, other.object.name)
     });
     let repair = found
         .as_ref()
-        .and_then(|one| one.repair.as_ref())
-        .map(|one| if one.tested { "tested" } else { "untested" });
+        .and_then(|problem| problem.repair.as_ref())
+        .map(|repair| if repair.tested { "tested" } else { "untested" });
     if answer.trim() != head["expect"] || repair != head["repair"].as_str() {
         return Err(format!(
             "expected {} with the fix {}, found {answer:?} with {repair:?}: {:?}",

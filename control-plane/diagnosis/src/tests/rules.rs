@@ -30,9 +30,9 @@ fn answer(steps: Vec<Manifest>) -> String {
         }
     }
     world.wait(86_400);
-    world.diagnose(&question(kind, name)).unwrap().map_or(String::new(), |one| {
-        let level = if one.is_alarming() { "" } else { " info" };
-        format!("{:?}{level}{}", one.cause, one.repair.map_or("", |_| " fix"))
+    world.diagnose(&question(kind, name)).unwrap().map_or(String::new(), |problem| {
+        let level = if problem.is_alarming() { "" } else { " info" };
+        format!("{:?}{level}{}", problem.cause, problem.repair.map_or("", |_| " fix"))
     })
 }
 
@@ -215,7 +215,7 @@ fn a_large_survey_lists_a_failing_workload_and_says_what_it_skips() {
         world.put(Kind::Deployment, &name, workload(&name, 0, json!({})));
     }
     let status = crate::status::survey(world.context(), None);
-    let causes: Vec<_> = status.findings.iter().map(|one| one.finding.cause).collect();
+    let causes: Vec<_> = status.findings.iter().map(|entry| entry.finding.cause).collect();
     assert_eq!(causes, [Cause::PodPending]);
     assert!(status.unchecked[0].contains("too many"));
 }
@@ -249,6 +249,10 @@ fn a_route_fails_while_enough_recent_requests_do() {
         world.recording.observed.route_failures =
             vec![("n1".into(), serde_json::from_value(merged(all.clone(), change)).unwrap())];
         let found = world.diagnose(&question(Kind::Ingress, "web")).unwrap();
-        assert_eq!(found.map(|one| one.cause), fails.then_some(Cause::RouteFailing), "{name}");
+        assert_eq!(
+            found.map(|problem| problem.cause),
+            fails.then_some(Cause::RouteFailing),
+            "{name}"
+        );
     }
 }

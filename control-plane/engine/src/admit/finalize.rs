@@ -30,6 +30,8 @@ pub fn finalize(old: &Object, wanted: &Value) -> Result<Object, Status> {
     let finalizers = (!finalizers.is_empty()).then(|| Value::from(finalizers));
     let mut draft = Draft::of(old);
     set_or_remove(entry(&mut draft.value, "spec"), "finalizers", finalizers.as_ref());
-    draft.retain("finalizers", |one| items(wanted, "/metadata/finalizers").contains(one));
+    draft.retain("finalizers", |finalizer| {
+        items(wanted, "/metadata/finalizers").contains(finalizer)
+    });
     finish_within(OBJECT_MAX, kind, Some(old), draft.value, None)
 }

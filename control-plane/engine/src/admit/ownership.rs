@@ -192,12 +192,12 @@ fn release(owners: &mut [Entry], changes: &Changes) {
 }
 
 /// Whether two `managedFields` values give the same fields to the same managers, ignoring timestamps.
-fn same_owners(one: Option<&Value>, other: Option<&Value>, scope: &Scope<'_>) -> bool {
+fn same_owners(first: Option<&Value>, other: Option<&Value>, scope: &Scope<'_>) -> bool {
     let read = |entries: Option<&Value>| {
         let mut owners = entries::read(entries?, &scope.version()).ok()?;
         owners.iter_mut().for_each(|owner| owner.time.clear());
         owners.sort_by(|a, b| a.manager.cmp(&b.manager));
         Some(owners)
     };
-    read(one) == read(other)
+    read(first) == read(other)
 }

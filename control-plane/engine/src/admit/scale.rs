@@ -35,7 +35,7 @@ pub fn read_scale(of: &Resource, object: &Object) -> Value {
             "replicas": count(&paths.status_replicas_path),
             "selector": match object.kind() {
                 Kind::ReplicationController => selector_text(LabelSelector::of(&pod_selector(Workload::of(&value)))),
-                _ => selector.map(|one| selector_text(LabelSelector::of(one))).unwrap_or_default(),
+                _ => selector.map(|selector| selector_text(LabelSelector::of(selector))).unwrap_or_default(),
             },
         },
     })

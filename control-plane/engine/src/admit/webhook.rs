@@ -113,7 +113,7 @@ impl Attempt<'_> {
         new: &Value,
     ) -> bool {
         let labels = |object: &Value| Labels::from_json(Some(object.metadata().labels()));
-        let mut objects = [new, old].into_iter().filter(|one| !one.is_null());
+        let mut objects = [new, old].into_iter().filter(|object| !object.is_null());
         let in_namespace = match self.of.kind() {
             Kind::Namespace => {
                 objects.clone().take(1).all(|own| for_namespaces.matches(&labels(own)))

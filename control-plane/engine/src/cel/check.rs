@@ -187,7 +187,7 @@ impl<'a> Checker<'a> {
                 let args = target
                     .into_iter()
                     .chain(args)
-                    .map(|one| self.check(one))
+                    .map(|expression| self.check(expression))
                     .collect::<Result<_>>()?;
                 self.function(global.as_deref().unwrap_or(name), target.is_some(), args)
             }

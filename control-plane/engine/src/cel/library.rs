@@ -82,15 +82,15 @@ struct Overload {
 impl Function {
     /// The type of a call's result; `None` if no overload takes these arguments.
     pub(super) fn result(&self, is_method: bool, args: &[Type]) -> Option<Type> {
-        let overloads = self
-            .overloads
-            .iter()
-            .filter(|one| one.is_method == is_method && one.args.len() == args.len());
+        let overloads = self.overloads.iter().filter(|overload| {
+            overload.is_method == is_method && overload.args.len() == args.len()
+        });
         let results = overloads.filter_map(|overload| {
             let mut parameter = None;
             let mut pairs = overload.args.iter().zip(args);
-            let fits = pairs
-                .all(|(wanted, given)| wanted.iter().any(|one| bind(one, given, &mut parameter)));
+            let fits = pairs.all(|(wanted, given)| {
+                wanted.iter().any(|value_type| bind(value_type, given, &mut parameter))
+            });
             fits.then(|| substitute(&overload.result, parameter.unwrap_or(Type::Dyn)))
         });
         results.reduce(|a, b| a.common(&b).unwrap_or(Type::Dyn))

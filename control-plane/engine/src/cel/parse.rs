@@ -80,7 +80,7 @@ fn measure(mut rest: &[u8]) -> Result<(usize, usize)> {
             }
             _ => {}
         }
-        let around: usize = outer.iter().map(|one| one.operators + one.conditionals).sum();
+        let around: usize = outer.iter().map(|level| level.operators + level.conditionals).sum();
         deepest = deepest.max(around + level.depth());
         if outer.len() > BRACKETS_MAX || deepest > DEPTH_MAX {
             return Err(failed(format!(

@@ -120,8 +120,10 @@ fn build(source: &str, parsing: usize, budget: &Budget) -> Result<Regex> {
 /// Compiles a pattern that finds the same as `tree` in this text.
 fn build_for(text: &str, tree: &Hir, budget: &Budget) -> Result<Regex> {
     budget.bytes(text.len() * 8)?;
-    let others =
-        text.chars().filter(|one| !one.is_ascii()).map(|one| ClassUnicodeRange::new(one, one));
+    let others = text
+        .chars()
+        .filter(|character| !character.is_ascii())
+        .map(|character| ClassUnicodeRange::new(character, character));
     let alphabet = ClassUnicode::new(others.chain([ClassUnicodeRange::new('\0', '\x7f')]));
     let source = narrow(tree, &alphabet, budget)?.to_string();
     build(&source, 1000 + source.len() * 20, budget)
@@ -129,7 +131,7 @@ fn build_for(text: &str, tree: &Hir, budget: &Budget) -> Result<Regex> {
 
 /// Removes the characters outside `alphabet` from all classes.
 fn narrow(tree: &Hir, alphabet: &ClassUnicode, budget: &Budget) -> Result<Hir> {
-    let part = |one: &Hir| narrow(one, alphabet, budget);
+    let part = |expression: &Hir| narrow(expression, alphabet, budget);
     budget.charge(4)?;
     Ok(match tree.kind() {
         HirKind::Class(Class::Unicode(class)) => {
@@ -172,7 +174,7 @@ fn parsing_cost(source: &str) -> usize {
 
 /// The number of states, with `of_class` for each class.
 fn weight(tree: &Hir, of_class: fn(&Class) -> usize) -> usize {
-    let part = |one: &Hir| weight(one, of_class);
+    let part = |expression: &Hir| weight(expression, of_class);
     match tree.kind() {
         HirKind::Empty | HirKind::Look(_) => 1,
         HirKind::Class(class) => of_class(class),

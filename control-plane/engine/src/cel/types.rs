@@ -91,7 +91,7 @@ impl Type {
             ("object", _) if each.is_object() => Self::map(Self::String, below(each)),
             ("object", _) => {
                 let mut fields: BTreeMap<_, _> = entries(schema, "/properties")
-                    .map(|(name, one)| (name.to_owned(), below(one)))
+                    .map(|(name, property)| (name.to_owned(), below(property)))
                     .collect();
                 if is_resource {
                     let mut meta = match fields.remove("metadata") {
@@ -131,7 +131,7 @@ impl Type {
     pub(super) fn common(&self, other: &Self) -> Option<Self> {
         Some(match (self, other) {
             (Self::Dyn, _) | (_, Self::Dyn) => Self::Dyn,
-            (Self::Null, one) | (one, Self::Null) => one.clone(),
+            (Self::Null, value_type) | (value_type, Self::Null) => value_type.clone(),
             (Self::List(a, _), Self::List(b, _)) => Self::list(a.common(b)?),
             (Self::Map(k, a), Self::Map(l, b)) => Self::map(k.common(l)?, a.common(b)?),
             (Self::Optional(a), Self::Optional(b)) => Self::optional(a.common(b)?),

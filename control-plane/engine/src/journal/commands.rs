@@ -110,9 +110,10 @@ impl Past<'_> {
             }
             let author: Author = author.clone().into();
             let record = RecordWrite::of(entry);
-            let continues = |one: &Recorded| {
-                let is_close = one.began.since(entry.at) <= PAUSE_MAX;
-                !author.session.is_empty() || one.helm.includes(record.as_ref()).unwrap_or(is_close)
+            let continues = |command: &Recorded| {
+                let is_close = command.began.since(entry.at) <= PAUSE_MAX;
+                !author.session.is_empty()
+                    || command.helm.includes(record.as_ref()).unwrap_or(is_close)
             };
             let index = open
                 .get(&author)
@@ -153,9 +154,10 @@ impl Past<'_> {
                 undone.insert(author.undoes);
             }
         }
-        for one in all {
-            one.is_undone = undone.contains(&one.first.0);
-            one.may_be_cut = horizon.revision.0 > 0 && one.began.since(horizon.since) <= PAUSE_MAX;
+        for command in all {
+            command.is_undone = undone.contains(&command.first.0);
+            command.may_be_cut =
+                horizon.revision.0 > 0 && command.began.since(horizon.since) <= PAUSE_MAX;
         }
     }
 
@@ -187,12 +189,15 @@ impl Past<'_> {
         let mut own = self.group(|_, author| {
             author.user == user && author.undoes == 0 && author.program != TEMPORARY_CLONE_PROGRAM
         });
-        own.retain(|one| !one.is_undone && one.writes.values().any(|key| is_in(key, namespace)));
+        own.retain(|command| {
+            !command.is_undone && command.writes.values().any(|key| is_in(key, namespace))
+        });
         let mut skipped = Vec::new();
         for command in own.into_iter().take(TRIED_MAX) {
             // A refusal is never skipped: the user means that command.
             let inverse = self.invert(&command).ok();
-            let Some(mut empty) = inverse.filter(|one| !one.has_effect(&self.viewer.state)) else {
+            let Some(mut empty) = inverse.filter(|inverse| !inverse.has_effect(&self.viewer.state))
+            else {
                 return Ok((command, skipped));
             };
             let note = format!(
@@ -230,18 +235,18 @@ impl Past<'_> {
             entry.revision > revision
         });
         let all = self.group(|_, author| {
-            wanted.as_ref().is_some_and(|one| {
-                (&*one.user, &*one.session, &*one.program)
+            wanted.as_ref().is_some_and(|other| {
+                (&*other.user, &*other.session, &*other.program)
                     == (author.user, author.session, author.program)
             })
         });
-        let found = all.into_iter().find(|one| one.first <= revision);
-        let found = found.filter(|one| {
+        let found = all.into_iter().find(|command| command.first <= revision);
+        let found = found.filter(|command| {
             // A create also writes the namespace's quota.
-            let may_see = |key| self.may_see(&one.author.user, key, one.began);
+            let may_see = |key| self.may_see(&command.author.user, key, command.began);
             let is_quota = |key: &Key| key.kind == Kind::ResourceQuota && self.viewer.may_get(key);
-            one.writes.values().any(may_see)
-                && one.writes.values().all(|key| may_see(key) || is_quota(key))
+            command.writes.values().any(may_see)
+                && command.writes.values().all(|key| may_see(key) || is_quota(key))
         });
         found.ok_or_else(|| Status::failure(Reason::NotFound, format!("the journal has no command {revision} that you may see in full; list them with `skiff history`")))
     }

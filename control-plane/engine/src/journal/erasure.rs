@@ -65,17 +65,17 @@ impl Erasures {
                     format!("{list} is damaged ({error}); delete it"),
                 )
             })?;
-        for one in all {
-            erasures.0.entry(one.name.clone()).or_default().push(one);
+        for erasure in all {
+            erasures.0.entry(erasure.name.clone()).or_default().push(erasure);
         }
         Ok(erasures)
     }
 
     fn find(&self, [kind, namespace, name]: [&str; 3], revision: u64) -> Option<&Erasure> {
-        self.0.get(name)?.iter().find(|one| {
-            (one.from..one.until).contains(&revision)
-                && one.kind == kind
-                && one.namespace == namespace
+        self.0.get(name)?.iter().find(|erasure| {
+            (erasure.from..erasure.until).contains(&revision)
+                && erasure.kind == kind
+                && erasure.namespace == namespace
         })
     }
 
@@ -109,7 +109,7 @@ impl Erasure {
         if all.contains(self) {
             return Ok(None);
         }
-        all.sort_by_key(|one| std::cmp::Reverse(one.until));
+        all.sort_by_key(|erasure| std::cmp::Reverse(erasure.until));
         all.truncate(ERASURES_MAX - 1);
         all.push(self.clone());
         let data = json!({"versions": json!(all).to_string()});

@@ -39,10 +39,11 @@ pub(super) struct RecordWrite {
 
 impl RecordWrite {
     pub(super) fn of(entry: &Entry<'_>) -> Option<Self> {
-        entry.author.as_ref().filter(|one| is_helm(one.program))?;
+        entry.author.as_ref().filter(|author| is_helm(author.program))?;
         let key = entry.key().filter(is_record)?;
         let status = entry.replaced().parse().map(|was| label(&was, "status").to_owned());
-        let in_progress = status.filter(|one| one.starts_with("pending-") || one == "uninstalling");
+        let in_progress =
+            status.filter(|status| status.starts_with("pending-") || status == "uninstalling");
         Some(Self { key, in_progress })
     }
 }
@@ -107,8 +108,8 @@ impl Past<'_> {
             return Some(advice(&self.viewer.state, record, &edits));
         }
         let mut versions = edits.iter().flat_map(|edit| edit.was.iter().chain(&edit.now));
-        let is_uninstall =
-            versions.any(|one| matches!(label(one, "status"), "uninstalling" | "uninstalled"));
+        let is_uninstall = versions
+            .any(|version| matches!(label(version, "status"), "uninstalling" | "uninstalled"));
         (!is_uninstall).then_some(HelmAdvice::Unknown)
     }
 }
@@ -116,7 +117,8 @@ impl Past<'_> {
 fn advice(state: &State, created: &Object, edits: &[Edit]) -> HelmAdvice {
     let release = label(created, "name");
     let namespace = &created.key().namespace;
-    let is_of_release = |one: &&Object| is_record(one.key()) && label(one, "name") == release;
+    let is_of_release =
+        |object: &&Object| is_record(object.key()) && label(object, "name") == release;
     let kept: Vec<_> = state.list(created.kind(), Some(namespace)).filter(is_of_release).collect();
     if kept.is_empty() {
         return HelmAdvice::Uninstalled;
@@ -125,16 +127,16 @@ fn advice(state: &State, created: &Object, edits: &[Edit]) -> HelmAdvice {
         return HelmAdvice::Run(format!("helm uninstall {release} -n {namespace}"));
     }
     // The previous revision may have failed. After a failed upgrade, the last good one is still marked as deployed.
-    let number = |one: &Object| label(one, "version").parse::<u64>().ok();
+    let number = |object: &Object| label(object, "version").parse::<u64>().ok();
     let replaced = edits.iter().filter_map(|edit| edit.was.as_ref());
     let good = replaced
-        .filter(|was| kept.iter().any(|one| one.key() == was.key()))
+        .filter(|was| kept.iter().any(|object| object.key() == was.key()))
         .chain(kept.iter().copied())
-        .filter(|one| {
-            matches!(label(one, "status"), "deployed" | "superseded")
-                && number(one) < number(created)
+        .filter(|object| {
+            matches!(label(object, "status"), "deployed" | "superseded")
+                && number(object) < number(created)
         })
-        .max_by_key(|one| (label(one, "status") == "deployed", number(one)));
+        .max_by_key(|object| (label(object, "status") == "deployed", number(object)));
     good.and_then(number).map_or(HelmAdvice::Unknown, |revision| {
         HelmAdvice::Run(format!("helm rollback {release} {revision} -n {namespace}"))
     })

@@ -47,7 +47,7 @@ impl<'a> Later<'a> {
         let is_edited = |field: &String| {
             self.edits.iter().any(|edit| edit.is_erased() || overlaps(edit.changed_paths(), field))
         };
-        changes.map(|one| one.path).filter(is_edited).collect()
+        changes.map(|change| change.path).filter(is_edited).collect()
     }
 
     /// Whether `current` is a different object than `old`, and not one that an undo has brought back.
@@ -71,7 +71,7 @@ impl<'a> Later<'a> {
     /// The controller that owns a field in which two versions differ. `None` if a client has changed it.
     pub(super) fn controller_of(&self, field: &str, versions: [&Value; 2]) -> Option<String> {
         // An autoscaler neither stops a workload nor starts one that has no replicas.
-        let is_running = |one: &&Value| Workload::of(one).spec().replicas() > 0;
+        let is_running = |version: &&Value| Workload::of(version).spec().replicas() > 0;
         if field == "spec.replicas"
             && versions.iter().all(is_running)
             && let Some(autoscaler) = self.autoscaler()
@@ -89,8 +89,8 @@ impl<'a> Later<'a> {
     fn autoscaler(&self) -> Option<&'a Key> {
         let mut all =
             self.viewer.state.list(Kind::HorizontalPodAutoscaler, Some(&self.key.namespace));
-        let found = all.find(|one| {
-            let value = one.parse::<HorizontalPodAutoscaler>();
+        let found = all.find(|autoscaler| {
+            let value = autoscaler.parse::<HorizontalPodAutoscaler>();
             value.spec().scale_target_ref().kind() == self.key.kind.info().name
                 && value.spec().scale_target_ref().name() == &*self.key.name
         });

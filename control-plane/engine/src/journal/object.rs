@@ -35,7 +35,7 @@ impl Past<'_> {
             Status::failure(reason, format!("cannot return {object} to {}: {why}", time.rfc3339()))
         };
         let past = self.state_at(time, key)?.state;
-        let is_live = |one: &&Object| one.meta().deletion.is_none();
+        let is_live = |object: &&Object| object.meta().deletion.is_none();
         let mut inverse = Inverse::default();
         let mut owners = Vec::new();
         match (past.get(key).filter(is_live), state.get(key).filter(is_live)) {
@@ -45,7 +45,7 @@ impl Past<'_> {
                     "it did not exist then, and does not now".into(),
                 ));
             }
-            (Some(one), None) | (None, Some(one)) if is_derived(state, one) => {
+            (Some(object), None) | (None, Some(object)) if is_derived(state, object) => {
                 return Err(refuse(
                     Reason::BadRequest,
                     "the cluster creates and deletes it by itself".into(),
@@ -100,8 +100,8 @@ impl Past<'_> {
         let current = now.to_value();
         let is_another = then.meta().uid != now.meta().uid;
         let mut kept = Vec::new();
-        for field in diff::fields(&current, &wanted).into_iter().map(|one| one.path) {
-            if is_another && ASSIGNED.iter().any(|one| diff::is_within(&field, one)) {
+        for field in diff::fields(&current, &wanted).into_iter().map(|change| change.path) {
+            if is_another && ASSIGNED.iter().any(|assigned| diff::is_within(&field, assigned)) {
                 inverse.note(format!(
                     "{field} stays, because the object has been created again since."
                 ));

@@ -28,9 +28,9 @@ pub(super) fn is_provisioned(edit: &Edit) -> bool {
     let is_deletion = edit.verb() == super::Verb::Delete;
     let mut sides = edit.was.iter().chain(&edit.now);
     edit.key.kind == Kind::PersistentVolume
-        && sides.any(|one| {
-            (!is_deletion && one.parse_spec::<PersistentVolumeSpec>().has_claim_ref())
-                || one.annotation(COPY_OF).is_some()
+        && sides.any(|side| {
+            (!is_deletion && side.parse_spec::<PersistentVolumeSpec>().has_claim_ref())
+                || side.annotation(COPY_OF).is_some()
         })
 }
 
@@ -174,22 +174,22 @@ fn kept_data<'a>(state: &'a State, key: &Key, claim: &PersistentVolumeClaim) -> 
         .filter(|name| !name.is_empty() && claim.status().phase() == "Bound")?;
     let volumes = state
         .list(Kind::PersistentVolume, None)
-        .filter(|one| one.meta().deletion.is_none() && may_contain(one, name));
-    let own = volumes.filter(|one| {
-        let value = one.to_value();
+        .filter(|volume| volume.meta().deletion.is_none() && may_contain(volume, name));
+    let own = volumes.filter(|volume| {
+        let value = volume.to_value();
         if inventory::Role::of(&value) == inventory::Role::Deleted {
             annotation(&value, COPY_OF).split_once('/') == Some((&key.namespace, &key.name))
         } else {
-            &*one.key().name == name && volume::claim_ref(&value).as_ref() == Some(key)
+            &*volume.key().name == name && volume::claim_ref(&value).as_ref() == Some(key)
         }
     });
-    own.max_by_key(|one| {
-        let volume = one.parse::<PersistentVolume>();
+    own.max_by_key(|other| {
+        let volume = other.parse::<PersistentVolume>();
         let uids = [
             volume.spec().claim_ref().uid(),
             annotation(&volume, crate::controllers::storage::trash::CLAIM_UID),
         ];
-        (uids.contains(&claim.metadata().uid()), one.meta().created)
+        (uids.contains(&claim.metadata().uid()), other.meta().created)
     })
 }
 
@@ -220,12 +220,12 @@ pub(super) fn claims_of_set<'a>(
         .spec()
         .volume_claim_templates()
         .iter()
-        .map(|one| format!("{}-{}", json::name(one), set.key().name))
+        .map(|claim| format!("{}-{}", json::name(claim), set.key().name))
         .collect();
     let claims = state.list(Kind::PersistentVolumeClaim, Some(&set.key().namespace));
     claims.filter(move |claim| {
         claim.key().name.rsplit_once('-').is_some_and(|(start, ordinal)| {
-            prefixes.iter().any(|one| one == start) && ordinal.parse::<u32>().is_ok()
+            prefixes.iter().any(|prefix| prefix == start) && ordinal.parse::<u32>().is_ok()
         })
     })
 }

@@ -231,7 +231,7 @@ fn an_erased_version_is_never_taken_for_an_absent_object() {
         assert_eq!(journal.return_to(1), "update 1 a");
         let history = journal.read("admin", |past| past.history(&[web()], 9, true));
         assert_eq!(
-            history.iter().map(|one| one.action).collect::<Vec<_>>(),
+            history.iter().map(|edit| edit.action).collect::<Vec<_>>(),
             [Verb::Update, Verb::Update, Verb::Create]
         );
         assert_eq!(history[0].fields[0].before, "(erased)");
@@ -253,7 +253,7 @@ fn a_run_of_helm_is_one_command_however_long_it_waits() {
     for step_millis in [1, 60_000] {
         let mut journal = Recorder { step_millis, ..Recorder::new() };
         for (writes, expected) in runs {
-            for (version, status) in writes.split(' ').filter_map(|one| one.split_once('=')) {
+            for (version, status) in writes.split(' ').filter_map(|part| part.split_once('=')) {
                 let key =
                     Key::new(Kind::Secret, "d", &format!("sh.helm.release.v1.shop.v{version}"));
                 let labels = json!({"name": "shop", "version": version, "status": status});

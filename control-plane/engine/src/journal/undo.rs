@@ -142,7 +142,7 @@ impl Past<'_> {
             return Ok(inverse);
         }
         inverse.conflicts.truncate(CONFLICTS_MAX);
-        let lines: Vec<_> = inverse.conflicts.iter().map(|one| one.message.as_str()).collect();
+        let lines: Vec<_> = inverse.conflicts.iter().map(|cause| cause.message.as_str()).collect();
         let mut status =
             refuse(Reason::Conflict, format!("{}. Nothing was changed", lines.join("; ")));
         status.details.get_or_insert_default().causes = inverse.conflicts;
@@ -160,11 +160,11 @@ impl Past<'_> {
         if deleted.is_empty() || !inverse.conflicts.is_empty() {
             return Ok(());
         }
-        let scope = |one: &'_ Object| {
-            if one.kind() == Kind::Namespace {
-                one.key().name.clone()
+        let scope = |object: &'_ Object| {
+            if object.kind() == Kind::Namespace {
+                object.key().name.clone()
             } else {
-                one.key().namespace.clone()
+                object.key().namespace.clone()
             }
         };
         let namespaces: BTreeSet<_> = deleted.iter().map(scope).collect();
@@ -180,8 +180,8 @@ impl Past<'_> {
         let mut seen: BTreeSet<_> = own.iter().cloned().collect();
         let mut next = deleted.to_vec();
         while let Some(owner) = next.pop() {
-            let is_in_scope = |one: &&Object| {
-                owner.key().namespace.is_empty() || one.key().namespace == owner.key().namespace
+            let is_in_scope = |object: &&Object| {
+                owner.key().namespace.is_empty() || object.key().namespace == owner.key().namespace
             };
             let found = contents(&before, &owner)
                 .into_iter()
@@ -190,10 +190,10 @@ impl Past<'_> {
                         .filter(|_| super::object::deletes_claims_when_scaled(&owner)),
                 )
                 .chain(before.owned_by(&owner.meta().uid).filter(is_in_scope));
-            for object in found.filter(|one| {
-                !is_derived(&before, one)
-                    && one.meta().deletion.is_none()
-                    && seen.insert(one.key().clone())
+            for object in found.filter(|object| {
+                !is_derived(&before, object)
+                    && object.meta().deletion.is_none()
+                    && seen.insert(object.key().clone())
             }) {
                 match self.viewer.state.get(object.key()) {
                     Some(now) if now.meta().deletion.is_none() => continue,
@@ -321,7 +321,8 @@ impl Inverse {
     ) -> Option<Object> {
         let state = &viewer.state;
         let stored = state.get(key);
-        let current = stored.filter(|one| one.meta().deletion.is_none()).map(Object::to_value);
+        let current =
+            stored.filter(|object| object.meta().deletion.is_none()).map(Object::to_value);
         let (mut wanted, mut deleted) = (current.clone(), None);
         for (index, edit) in edits.iter().enumerate().filter(|(_, edit)| is_own(edit)) {
             let later = Later::new(viewer, key, edits.get(..index).unwrap_or_default());
@@ -361,7 +362,7 @@ impl Inverse {
                 let value = diff::carry_over(&current, &wanted, &current).unwrap_or(wanted);
                 self.steps.push((key.clone(), UndoWrite::Update(value)));
                 return stored
-                    .filter(|one| super::object::deletes_claims_when_scaled(one))
+                    .filter(|object| super::object::deletes_claims_when_scaled(object))
                     .cloned();
             }
             (None, Some(_), Some(_)) if stored.is_some() => self.still_deleting(key),
@@ -378,20 +379,21 @@ impl Inverse {
     fn protect_later_contents(&mut self, past: &Past<'_>, own: &[Key]) {
         let state = &past.viewer.state;
         let deleted = self.steps.iter().filter(|(_, step)| matches!(step, UndoWrite::Delete));
-        let is_added = |one: &&Object| {
-            let is_default = one.kind() == Kind::ServiceAccount && &*one.key().name == "default";
+        let is_added = |object: &&Object| {
+            let is_default =
+                object.kind() == Kind::ServiceAccount && &*object.key().name == "default";
             let is_generated = || {
                 own.iter()
                     .filter_map(|key| state.get(key))
-                    .any(|set| claims_of_set(state, set).any(|claim| claim.key() == one.key()))
+                    .any(|set| claims_of_set(state, set).any(|claim| claim.key() == object.key()))
             };
-            !own.contains(one.key())
-                && one.meta().owners.is_empty()
-                && one.meta().deletion.is_none()
+            !own.contains(object.key())
+                && object.meta().owners.is_empty()
+                && object.meta().deletion.is_none()
                 && !is_default
-                && !is_derived(state, one)
+                && !is_derived(state, object)
                 && !is_generated()
-                && !crate::controllers::network::certificates::is_ordered(one)
+                && !crate::controllers::network::certificates::is_ordered(object)
         };
         let found = deleted.filter_map(|(key, _)| {
             Some((key.clone(), contents(state, state.get(key)?).into_iter().find(is_added)?.key()))

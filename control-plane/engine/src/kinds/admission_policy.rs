@@ -114,8 +114,8 @@ fn validate_policy(policy: &At<'_, '_>, errors: &mut Errors) {
         errors.required(&matching.field("resourceRules"), "");
     }
     let mut seen = BTreeSet::new();
-    for one in spec.field("variables").each() {
-        let name = one.field("name");
+    for variable in spec.field("variables").each() {
+        let name = variable.field("name");
         errors.unique(&name, &mut seen);
         let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
         if !name.text().starts_with(is_letter)
@@ -136,17 +136,19 @@ fn validate_validations(spec: &At<'_, '_>, errors: &mut Errors) {
             "validations or auditAnnotations must contain at least one item",
         );
     }
-    for one in validations.each() {
-        check_message(&one.field("message"), errors);
+    for validation in validations.each() {
+        check_message(&validation.field("message"), errors);
         errors.one_of_if_set(
-            &one.field("reason"),
+            &validation.field("reason"),
             &["Forbidden", "Invalid", "RequestEntityTooLarge"],
         );
     }
     let mut keys = BTreeSet::new();
-    for one in annotations.each() {
-        errors.check_required(&one.field("key"), |key| names::qualified(&format!("policy/{key}")));
-        errors.unique(&one.field("key"), &mut keys);
+    for annotation in annotations.each() {
+        errors.check_required(&annotation.field("key"), |key| {
+            names::qualified(&format!("policy/{key}"))
+        });
+        errors.unique(&annotation.field("key"), &mut keys);
     }
 }
 
@@ -226,24 +228,26 @@ impl Programs {
         };
         let mut types = Vec::new();
         let mut variables = Vec::new();
-        for one in spec.field("variables").each() {
+        for variable in spec.field("variables").each() {
             let declared = Declarations { variables: &types, ..without_variables };
-            let source = one.field("expression");
+            let source = variable.field("expression");
             let program = compile(&source, declared, &Type::Dyn, budget, errors);
             let of = program.as_ref().map(|program| program.result.clone());
-            types.push((one.field("name").text(), of.unwrap_or(Type::Dyn)));
+            types.push((variable.field("name").text(), of.unwrap_or(Type::Dyn)));
             variables.extend(program);
         }
         let declared = Declarations { variables: &types, ..without_variables };
         let (mut validations, mut annotations) = (Vec::new(), Vec::new());
-        for one in spec.field("validations").each() {
-            let program = compile(&one.field("expression"), declared, &Type::Bool, budget, errors);
-            let message = compile_if_set(&one.field("messageExpression"), declared, budget, errors);
+        for validation in spec.field("validations").each() {
+            let program =
+                compile(&validation.field("expression"), declared, &Type::Bool, budget, errors);
+            let message =
+                compile_if_set(&validation.field("messageExpression"), declared, budget, errors);
             validations.extend(program.map(|program| (program, message)));
         }
-        for one in spec.field("auditAnnotations").each() {
+        for annotation in spec.field("auditAnnotations").each() {
             annotations.extend(compile(
-                &one.field("valueExpression"),
+                &annotation.field("valueExpression"),
                 declared,
                 &Type::String,
                 budget,

@@ -90,7 +90,7 @@ fn service(object: &Value) -> String {
 }
 
 fn available(object: &Value) -> String {
-    match object.condition(AVAILABLE).map(|one| (one.status(), one.reason())) {
+    match object.condition(AVAILABLE).map(|condition| (condition.status(), condition.reason())) {
         None => "Unknown".to_owned(),
         Some((status @ "True", _) | (status, "")) => status.to_owned(),
         Some((status, reason)) => format!("{status} ({reason})"),

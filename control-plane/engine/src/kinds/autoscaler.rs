@@ -81,8 +81,11 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     for direction in ["scaleUp", "scaleDown"] {
         rules(&spec.field("behavior").field(direction), errors);
     }
-    let has_service = metrics.each().any(|one| {
-        one.field("object").value().is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one)))
+    let has_service = metrics.each().any(|metric| {
+        metric
+            .field("object")
+            .value()
+            .is_some_and(|source| is_from_gateways(ObjectMetricSource::of(source)))
     });
     annotations(&object.field("metadata").field("annotations"), has_service, errors);
 }
@@ -117,7 +120,9 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
     let source = metric.field(field);
     match field {
         "object"
-            if source.value().is_some_and(|one| is_from_gateways(ObjectMetricSource::of(one))) =>
+            if source
+                .value()
+                .is_some_and(|object| is_from_gateways(ObjectMetricSource::of(object))) =>
         {
             return service_metric(&source, errors);
         }
@@ -151,7 +156,7 @@ fn adapter_metric(field: &str, source: &At<'_, '_>, errors: &mut Errors) {
     errors.one_of(&target.field("type"), &["AverageValue", "Utilization", "Value"]);
     let [value, average, percent] =
         ["value", "averageValue", "averageUtilization"].map(|name| target.field(name));
-    for amount in [&value, &average, &percent].into_iter().filter(|one| one.exists()) {
+    for amount in [&value, &average, &percent].into_iter().filter(|amount| amount.exists()) {
         positive(amount, errors);
     }
     match (field, value.exists(), average.exists()) {

@@ -13,17 +13,17 @@ use crate::object::names;
 pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let status = object.field("status");
     let balancer = status.field("loadBalancer");
-    for one in balancer.field("ingress").each() {
-        let (ip, hostname) = (one.field("ip"), one.field("hostname"));
+    for ingress in balancer.field("ingress").each() {
+        let (ip, hostname) = (ingress.field("ip"), ingress.field("hostname"));
         if !ip.text().is_empty() {
             address::address(&ip, errors);
         } else {
             errors.forbidden_if_set(
-                &one.field("ipMode"),
+                &ingress.field("ipMode"),
                 "may not be specified when `ip` is not set",
             );
         }
-        errors.one_of_if_set(&one.field("ipMode"), &["Proxy", "VIP"]);
+        errors.one_of_if_set(&ingress.field("ipMode"), &["Proxy", "VIP"]);
         if hostname.text().is_empty() {
             continue;
         }
@@ -39,8 +39,8 @@ pub(super) fn addresses(status: &LoadBalancerStatus) -> String {
     let all: BTreeSet<&str> = status
         .ingress()
         .iter()
-        .map(|one| match one.ip() {
-            "" => one.hostname(),
+        .map(|ingress| match ingress.ip() {
+            "" => ingress.hostname(),
             ip => ip,
         })
         .filter(|entry| !entry.is_empty())

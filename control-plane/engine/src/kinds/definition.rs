@@ -71,7 +71,7 @@ fn default(definition: &mut Value) {
 }
 
 fn has_cleanup_finalizer(definition: &Value) -> bool {
-    texts(definition, "/metadata/finalizers").any(|one| one == CLEANUP)
+    texts(definition, "/metadata/finalizers").any(|finalizer| finalizer == CLEANUP)
 }
 
 /// Adds the [`CLEANUP`] finalizer if it is missing.
@@ -199,7 +199,10 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
         let schema = version.field("schema");
         let (schema, parts) = (schema.field("openAPIV3Schema"), version.field("subresources"));
         schema::validate(&schema, parts.field("status").exists(), errors);
-        version.field("additionalPrinterColumns").each().for_each(|one| column(&one, errors));
+        version
+            .field("additionalPrinterColumns")
+            .each()
+            .for_each(|printed| column(&printed, errors));
         scale(&parts.field("scale"), errors);
         selectable(&version.field("selectableFields"), &schema, errors);
         let warning = version.field("deprecationWarning");
@@ -288,7 +291,9 @@ fn validate_status(definition: &At<'_, '_>, errors: &mut Errors) {
     let stored = status.field("storedVersions");
     for version in definition.field("spec").field("versions").each() {
         let name = version.field("name").text();
-        if version.field("storage").is_true() && !stored.each().any(|one| one.text() == name) {
+        if version.field("storage").is_true()
+            && !stored.each().any(|stored_version| stored_version.text() == name)
+        {
             errors.invalid(&stored, &format!("must have the storage version {name}"));
         }
     }

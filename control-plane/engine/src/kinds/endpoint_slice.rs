@@ -66,8 +66,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     if endpoints.len() > SLICE_ENDPOINTS_MAX {
         errors.too_many(&endpoints, SLICE_ENDPOINTS_MAX);
     } else {
-        for one in endpoints.each() {
-            endpoint(&one, family.text(), errors);
+        for entry in endpoints.each() {
+            endpoint(&entry, family.text(), errors);
         }
     }
     if ports.len() > SLICE_PORTS_MAX {
@@ -84,12 +84,12 @@ fn endpoint(endpoint: &At<'_, '_>, family: &str, errors: &mut Errors) {
     } else if addresses.len() > ENDPOINT_ADDRESSES_MAX {
         errors.too_many(&addresses, ENDPOINT_ADDRESSES_MAX);
     }
-    for one in addresses.each() {
+    for entry in addresses.each() {
         match family {
-            "IPv4" => address::target_v4(&one, errors),
-            "IPv6" => address::target_v6(&one, errors),
-            "FQDN" if one.text().is_empty() => errors.required(&one, ""),
-            "FQDN" => errors.check(&one, names::domain),
+            "IPv4" => address::target_v4(&entry, errors),
+            "IPv6" => address::target_v6(&entry, errors),
+            "FQDN" if entry.text().is_empty() => errors.required(&entry, ""),
+            "FQDN" => errors.check(&entry, names::domain),
             // An invalid `addressType` has already been reported.
             _ => {}
         }
@@ -147,7 +147,7 @@ fn addresses(slice: &EndpointSlice) -> String {
     let addresses = slice
         .endpoints()
         .iter()
-        .flat_map(|one| items(one, "/addresses"))
+        .flat_map(|endpoint| items(endpoint, "/addresses"))
         .filter_map(Value::as_str)
         .map(str::to_owned);
     some_of(addresses.collect(), "<unset>")

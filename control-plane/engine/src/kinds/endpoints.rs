@@ -39,8 +39,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
             let detail = "must specify `addresses` or `notReadyAddresses`";
             errors.required(&subset, detail);
         }
-        for one in ready.each().chain(others.each()) {
-            endpoint_address(&one, errors);
+        for entry in ready.each().chain(others.each()) {
+            endpoint_address(&entry, errors);
         }
         let ports = subset.field("ports");
         for port in ports.each() {

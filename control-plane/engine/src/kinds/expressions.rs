@@ -130,13 +130,13 @@ impl Conditions {
             has_patch_types: false,
         };
         let mut seen = BTreeSet::new();
-        let compiled = all.each().filter_map(|one| {
-            let name = one.field("name");
+        let compiled = all.each().filter_map(|item| {
+            let name = item.field("name");
             errors.check_required(&name, names::qualified);
             errors.unique(&name, &mut seen);
             Some((
                 name.text().to_owned(),
-                compile(&one.field("expression"), declared, &Type::Bool, budget, errors)?,
+                compile(&item.field("expression"), declared, &Type::Bool, budget, errors)?,
             ))
         });
         Self(compiled.collect())

@@ -51,7 +51,7 @@ fn warn(ingress: &At<'_, '_>, found: &mut Warnings) {
     let (meta, spec) = (ingress.field("metadata"), ingress.field("spec"));
     let tls = spec.field("tls");
     let wants_acme = meta.field("annotations").key(ACME).text() == "true";
-    let lacks_secret = |one: At<'_, '_>| one.field("secretName").text().is_empty();
+    let lacks_secret = |tls: At<'_, '_>| tls.field("secretName").text().is_empty();
     if wants_acme && (tls.len() == 0 || tls.each().any(lacks_secret)) {
         found.add(
             &tls,
@@ -77,8 +77,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         if http.exists() && paths.len() == 0 {
             errors.required(&paths, "");
         }
-        for one in paths.each() {
-            path(&one, errors);
+        for path_entry in paths.each() {
+            path(&path_entry, errors);
         }
     }
     for tls in spec.field("tls").each() {

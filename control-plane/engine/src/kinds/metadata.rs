@@ -154,7 +154,7 @@ pub(crate) fn validate_update(old: &Object, object: &At<'_, '_>, errors: &mut Er
         let known: BTreeSet<&str> = old.meta().finalizers.iter().map(AsRef::as_ref).collect();
         let added: Vec<String> = finalizers
             .each()
-            .map(|one| one.text())
+            .map(|item| item.text())
             .filter(|name| !known.contains(name))
             .map(|name| format!("{name:?}"))
             .collect();
@@ -234,19 +234,19 @@ fn owners(at: &At<'_, '_>, errors: &mut Errors) {
 /// Validates a list of finalizers.
 pub(crate) fn finalizers(kind: Kind, at: &At<'_, '_>, errors: &mut Errors) {
     const STANDARD: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
-    for one in at.each() {
-        let name = one.text();
-        errors.problems(&one, name, &names::qualified(name));
+    for finalizer in at.each() {
+        let name = finalizer.text();
+        errors.problems(&finalizer, name, &names::qualified(name));
         // Only kinds in the core API group require finalizer names with a `/`. On other kinds, operators use names
         // such as `resources-finalizer.argocd.argoproj.io`.
         if kind.info().group.is_empty() && !name.contains('/') && !STANDARD.contains(&name) {
             errors.invalid(
-                &one,
+                &finalizer,
                 "name is neither a standard finalizer name nor is it fully qualified",
             );
         }
     }
-    let has = |wanted: &str| at.each().any(|one| one.text() == wanted);
+    let has = |wanted: &str| at.each().any(|finalizer| finalizer.text() == wanted);
     if has("orphan") && has("foregroundDeletion") {
         errors.invalid(at, "finalizer foregroundDeletion and orphan cannot be both set");
     }

@@ -41,7 +41,7 @@ fn default(value: &mut Value) {
     let spec = entry(value, "spec");
     if !deleting
         && let Value::Array(all) = spec.entry("finalizers").or_insert(json!([]))
-        && all.iter().all(|one| one != "kubernetes")
+        && all.iter().all(|finalizer| finalizer != "kubernetes")
     {
         all.push("kubernetes".into());
     }

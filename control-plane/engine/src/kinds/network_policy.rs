@@ -53,11 +53,11 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     pod::selector_problems(&spec.field("podSelector"), errors);
     for (list, peers) in [("ingress", "from"), ("egress", "to")] {
         for rule in spec.field(list).each() {
-            for one in rule.field("ports").each() {
-                policy_port(&one, errors);
+            for entry in rule.field("ports").each() {
+                policy_port(&entry, errors);
             }
-            for one in rule.field(peers).each() {
-                peer(&one, errors);
+            for entry in rule.field(peers).each() {
+                peer(&entry, errors);
             }
         }
     }
@@ -66,8 +66,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         errors.invalid(&types, "may not specify more than two policyTypes");
         return;
     }
-    for one in types.each() {
-        errors.one_of(&one, &TYPES);
+    for policy_type in types.each() {
+        errors.one_of(&policy_type, &TYPES);
     }
 }
 
@@ -119,12 +119,12 @@ fn ip_block(at: &At<'_, '_>, errors: &mut Errors) {
     let Some(outer) = address::range(&all, errors) else {
         return;
     };
-    for one in at.field("except").each() {
-        let Some(inner) = address::range(&one, errors) else {
+    for exception in at.field("except").each() {
+        let Some(inner) = address::range(&exception, errors) else {
             continue;
         };
         if !outer.contains(&inner) || outer.prefix_len() == inner.prefix_len() {
-            errors.invalid(&one, "must be a strict subset of `cidr`");
+            errors.invalid(&exception, "must be a strict subset of `cidr`");
         }
     }
 }

@@ -136,8 +136,8 @@ fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
         }
     }
     for list in [status.field("podIPs"), status.field("hostIPs")] {
-        for one in list.each() {
-            super::address::address(&one.field("ip"), errors);
+        for entry in list.each() {
+            super::address::address(&entry.field("ip"), errors);
         }
     }
     errors.check_unless_empty(&status.field("nominatedNodeName"), names::dns_subdomain);

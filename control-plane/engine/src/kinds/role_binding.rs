@@ -37,10 +37,10 @@ pub(super) static RULES: Rules = Rules {
 };
 
 fn subjects(binding: &RoleBinding, kind: &str) -> Value {
-    let of_kind = binding.subjects().iter().filter(|one| one.kind() == kind);
-    let names = of_kind.map(|one| match kind {
-        ACCOUNT => format!("{}/{}", one.namespace(), one.name()),
-        _ => one.name().to_owned(),
+    let of_kind = binding.subjects().iter().filter(|subject| subject.kind() == kind);
+    let names = of_kind.map(|subject| match kind {
+        ACCOUNT => format!("{}/{}", subject.namespace(), subject.name()),
+        _ => subject.name().to_owned(),
     });
     names.collect::<Vec<_>>().join(", ").into()
 }

@@ -161,7 +161,7 @@ mod tests {
         let pod =
             json!({"metadata": annotated("skiff.io/fenced", "yes"), "spec": {"volumes": volumes}});
         let cron_job = json!({"spec": {"jobTemplate": {"spec": {"template": pod}}}});
-        let fields = invalid(Kind::CronJob, &cron_job).into_iter().map(|one| one.field);
+        let fields = invalid(Kind::CronJob, &cron_job).into_iter().map(|setting| setting.field);
         let expected = [
             "spec.jobTemplate.spec.template.metadata.annotations[skiff.io/fenced]",
             "spec.jobTemplate.spec.template.spec.volumes[0].ephemeral.volumeClaimTemplate.metadata.annotations[skiff.io/copies]",

@@ -62,7 +62,7 @@ pub(super) static RULES: Rules = Rules {
 /// Whether the request has a condition of this type: `Approved`, `Denied` or `Failed`.
 #[must_use]
 pub fn has_verdict(request: &CertificateSigningRequest, verdict: &str) -> bool {
-    request.status().conditions().iter().any(|one| one.type_() == verdict)
+    request.status().conditions().iter().any(|condition| condition.type_() == verdict)
 }
 
 fn condition(request: &CertificateSigningRequest) -> String {

@@ -81,7 +81,7 @@ fn default(set: &mut Value) {
 
 /// Adds a volume to a pod or template for each of the set's `volumeClaimTemplates`.
 pub(crate) fn mount_claims(spec: &WorkloadSpec, pod: &mut Pod, pod_name: &str) {
-    for claim in spec.volume_claim_templates().iter().map(|one| name(one)) {
+    for claim in spec.volume_claim_templates().iter().map(|claim| name(claim)) {
         let mut volumes = pod.spec().volumes().to_vec();
         volumes.retain(|volume| volume.name() != claim);
         volumes.push(Volume(json!({"name": claim, "persistentVolumeClaim": {"claimName": format!("{claim}-{pod_name}")}})));

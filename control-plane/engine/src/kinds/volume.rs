@@ -80,7 +80,7 @@ pub(super) static RULES: Rules = Rules {
 
 /// The cell for a list of access modes.
 pub(super) fn modes(object: &Value, list: &str) -> Value {
-    let found = MODES.iter().filter(|(mode, _)| texts(object, list).any(|one| one == *mode));
+    let found = MODES.iter().filter(|(mode, _)| texts(object, list).any(|text| text == *mode));
     found.map(|(_, short)| *short).collect::<Vec<_>>().join(",").into()
 }
 
@@ -241,7 +241,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 
 fn warn(volume: &At<'_, '_>, found: &mut Warnings) {
     let spec = volume.field("spec");
-    if let Some(why) = volume.value().and_then(|one| unsupported(PersistentVolume::of(one))) {
+    if let Some(why) = volume.value().and_then(|volume| unsupported(PersistentVolume::of(volume))) {
         return found.add(&spec, &why);
     }
     let policy = spec.field("persistentVolumeReclaimPolicy");

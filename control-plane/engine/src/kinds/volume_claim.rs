@@ -78,7 +78,7 @@ pub(super) fn validate_modes(state: &State, at: &At<'_, '_>, errors: &mut Errors
     let claim =
         at.value().filter(|claim| replicated::is_wanted(state, PersistentVolumeClaim::of(claim)));
     if let Some(why) =
-        claim.and_then(|one| replicated::mode_refusal(PersistentVolumeClaim::of(one)))
+        claim.and_then(|claim| replicated::mode_refusal(PersistentVolumeClaim::of(claim)))
     {
         errors.forbidden(&at.field("spec").field("accessModes"), &why);
     }

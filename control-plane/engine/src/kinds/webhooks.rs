@@ -76,13 +76,13 @@ fn validate(configuration: &At<'_, '_>, errors: &mut Errors) {
         }
         let versions = hook.field("admissionReviewVersions");
         let mut listed = BTreeSet::new();
-        versions.each().for_each(|one| errors.unique(&one, &mut listed));
-        if !versions.each().any(|one| REVIEW_VERSIONS.contains(&one.text())) {
+        versions.each().for_each(|version| errors.unique(&version, &mut listed));
+        if !versions.each().any(|version| REVIEW_VERSIONS.contains(&version.text())) {
             errors.required(&versions, "must specify one of v1, v1beta1");
         }
         pod::selector_problems(&hook.field("namespaceSelector"), errors);
         pod::selector_problems(&hook.field("objectSelector"), errors);
-        hook.field("rules").each().for_each(|one| rule(&one, errors));
+        hook.field("rules").each().for_each(|entry| rule(&entry, errors));
         client(&hook.field("clientConfig"), errors);
     }
     with_budget(errors, |budget, errors| {
@@ -99,12 +99,12 @@ pub(super) fn rule(rule: &At<'_, '_>, errors: &mut Errors) {
         }
     }
     for list in ["apiGroups", "apiVersions", "operations"].map(|name| rule.field(name)) {
-        if list.len() > 1 && list.each().any(|one| one.text() == "*") {
+        if list.len() > 1 && list.each().any(|item| item.text() == "*") {
             errors.invalid(&list, "if '*' is present, must not specify other values");
         }
     }
     for list in ["apiVersions", "resources"] {
-        rule.field(list).each().for_each(|one| errors.non_empty(&one));
+        rule.field(list).each().for_each(|item| errors.non_empty(&item));
     }
     for operation in rule.field("operations").each() {
         errors.one_of_if_set(&operation, &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"]);
@@ -141,8 +141,9 @@ fn warn(configuration: &At<'_, '_>, found: &mut Warnings) {
     for hook in configuration.field("webhooks").each() {
         for rule in hook.field("rules").each() {
             let resources = rule.field("resources");
-            for resource in
-                resources.each().filter(|one| BYPASSED_BY_CONTROLLERS.contains(&one.text()))
+            for resource in resources
+                .each()
+                .filter(|resource| BYPASSED_BY_CONTROLLERS.contains(&resource.text()))
             {
                 found.add(&resource, "the webhook is called when clients write this resource, but not when Skiff's controllers \
                      do");

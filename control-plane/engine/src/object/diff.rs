@@ -48,8 +48,11 @@ impl FieldChange {
     pub fn sides(&self) -> [String; 2] {
         let [before, after] = [&self.before, &self.after]
             .map(|value| if value.is_null() { "(none)".to_owned() } else { value.to_string() });
-        let common =
-            before.chars().zip(after.chars()).take_while(|(one, other)| one == other).count();
+        let common = before
+            .chars()
+            .zip(after.chars())
+            .take_while(|(character, other)| character == other)
+            .count();
         let skipped = common.saturating_sub(SHOWN_MAX / 2);
         [before, after].map(|text| {
             let mut rest = text.chars().skip(skipped);
@@ -79,7 +82,7 @@ pub fn fields(before: &Value, after: &Value) -> Vec<FieldChange> {
 pub fn shown(before: &Object, after: &Object, reveals: bool) -> Vec<FieldChange> {
     let mut found = fields(&before.to_value(), &after.to_value());
     if before.kind() == Kind::Secret && !reveals {
-        let values = found.iter_mut().flat_map(|one| [&mut one.before, &mut one.after]);
+        let values = found.iter_mut().flat_map(|change| [&mut change.before, &mut change.after]);
         values.filter(|value| !value.is_null()).for_each(|value| *value = "(hidden)".into());
     }
     found
@@ -96,11 +99,11 @@ impl<'a> Children<'a> {
         let all: Vec<(&str, &Value)> = match value {
             Value::Null => Vec::new(),
             Value::Object(fields) if !is_list => {
-                fields.iter().map(|(name, one)| (name.as_str(), one)).collect()
+                fields.iter().map(|(name, value)| (name.as_str(), value)).collect()
             }
             Value::Array(items) if is_list => items
                 .iter()
-                .map(|one| Some((one.get("name")?.as_str()?, one)))
+                .map(|item| Some((item.get("name")?.as_str()?, item)))
                 .collect::<Option<_>>()?,
             Value::Bool(_)
             | Value::Number(_)
@@ -127,15 +130,15 @@ impl<'a> Children<'a> {
 /// The children of two versions, and whether they are list items. `None` if the versions are compared whole.
 fn split<'a>(
     path: &str,
-    one: &'a Value,
+    first: &'a Value,
     other: &'a Value,
 ) -> Option<(Children<'a>, Children<'a>, bool)> {
-    let is_list = one.is_array() || other.is_array();
-    let is_whole_item = path.ends_with(']') && (one.is_null() || other.is_null());
-    let (one, other) = (Children::of(one, is_list)?, Children::of(other, is_list)?);
-    let is_empty = one.order.is_empty() && other.order.is_empty();
-    (!is_whole_item && !is_empty && (!is_list || one.is_ordered_like(&other)))
-        .then_some((one, other, is_list))
+    let is_list = first.is_array() || other.is_array();
+    let is_whole_item = path.ends_with(']') && (first.is_null() || other.is_null());
+    let (entry, other) = (Children::of(first, is_list)?, Children::of(other, is_list)?);
+    let is_empty = entry.order.is_empty() && other.order.is_empty();
+    (!is_whole_item && !is_empty && (!is_list || entry.is_ordered_like(&other)))
+        .then_some((entry, other, is_list))
 }
 
 fn below(path: &str, name: &str, is_list: bool) -> String {
@@ -192,13 +195,14 @@ fn merge(
     if from == to
         || current == to
         || MAINTAINED.contains(&path)
-        || kept.iter().any(|one| one == path)
+        || kept.iter().any(|kept_path| kept_path == path)
     {
         return current.clone();
     }
     // The top two levels contain maintained fields.
     let has_kept_part = ["", "metadata"].contains(&path)
-        || (kept.iter().any(|one| is_within(one, path)) && split(path, from, to).is_some());
+        || (kept.iter().any(|kept_path| is_within(kept_path, path))
+            && split(path, from, to).is_some());
     if current == from && !has_kept_part {
         return to.clone();
     }

@@ -107,12 +107,12 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn ranges_agree_with_a_plain_set(one in vec(0..20_usize, 0..25), other in vec(0..20_usize, 0..25)) {
-            let ((one, plain), (other, others)) = (both(one), both(other));
-            assert_eq!(Indexes::parse(&one.to_string()).as_ref(), Some(&one));
-            assert_eq!(one.shared(&other), plain.intersection(&others).count());
-            assert_eq!(Some(one.gap_from(5)), (5..).find(|number| !plain.contains(number)));
-            assert_eq!(one.below(9).len(), plain.range(..9).count());
+        fn ranges_agree_with_a_plain_set(first in vec(0..20_usize, 0..25), other in vec(0..20_usize, 0..25)) {
+            let ((first, plain), (other, others)) = (both(first), both(other));
+            assert_eq!(Indexes::parse(&first.to_string()).as_ref(), Some(&first));
+            assert_eq!(first.shared(&other), plain.intersection(&others).count());
+            assert_eq!(Some(first.gap_from(5)), (5..).find(|number| !plain.contains(number)));
+            assert_eq!(first.below(9).len(), plain.range(..9).count());
         }
     }
 }

@@ -32,11 +32,11 @@ pub fn top<'a>(state: &'a State, object: &'a Object) -> &'a Object {
 pub fn pods<'a>(state: &'a State, object: &'a Object) -> impl Iterator<Item = &'a Object> {
     let with_children = move |owner: &'a Object| {
         let owned = state.owned_by(&owner.meta().uid);
-        let children = owned.filter(move |one| {
-            owner.kind() != Kind::Pod && one.key().namespace == owner.key().namespace
+        let children = owned.filter(move |object| {
+            owner.kind() != Kind::Pod && object.key().namespace == owner.key().namespace
         });
         std::iter::once(owner).chain(children)
     };
     let below = with_children(object).skip(1).flat_map(with_children);
-    std::iter::once(object).chain(below).filter(|one| one.kind() == Kind::Pod)
+    std::iter::once(object).chain(below).filter(|object| object.kind() == Kind::Pod)
 }

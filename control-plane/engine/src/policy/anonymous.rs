@@ -43,7 +43,7 @@ impl Replacement {
     pub fn of(claim: &Value) -> Option<Self> {
         [Self::IfEmpty, Self::Always]
             .into_iter()
-            .find(|one| one.text() == annotation(claim, REPLACE))
+            .find(|replacement| replacement.text() == annotation(claim, REPLACE))
     }
 }
 

@@ -39,24 +39,25 @@ pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, Str
         let host = service.spec().external_name();
         return Ok(vec![Backend::Host(host.to_owned(), port)]);
     }
-    let found = service
-        .spec()
-        .ports()
-        .iter()
-        .find(|one| one.port() == i64::from(port) && one.protocol() == "TCP");
+    let found = service.spec().ports().iter().find(|service_port| {
+        service_port.port() == i64::from(port) && service_port.protocol() == "TCP"
+    });
     let found =
         found.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
     let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));
     let mut backends = Vec::new();
     for slice in slices.filter(|slice| slice.meta().labels.get(SERVICE_NAME) == Some(name)) {
         let slice = slice.parse::<EndpointSlice>();
-        let target = slice.ports().iter().find(|one| one.name() == found.name());
-        let Some(port) = target.and_then(|one| u16::try_from(one.port()).ok()) else {
+        let target = slice.ports().iter().find(|port| port.name() == found.name());
+        let Some(port) = target.and_then(|port| u16::try_from(port.port()).ok()) else {
             continue;
         };
-        let ready =
-            slice.endpoints().iter().filter(|one| one.conditions().ready_opt() != Some(false));
-        backends.extend(ready.filter_map(|one| backend(state, &key.namespace, one, port)));
+        let ready = slice
+            .endpoints()
+            .iter()
+            .filter(|endpoint| endpoint.conditions().ready_opt() != Some(false));
+        backends
+            .extend(ready.filter_map(|endpoint| backend(state, &key.namespace, endpoint, port)));
     }
     if backends.is_empty() {
         return Err(format!("no endpoints available for service {name:?}"));

@@ -111,7 +111,7 @@ pub(crate) fn validate_schedule(object: &At<'_, '_>, errors: &mut Errors) {
 /// Validates a Secret if it holds a schedule's password.
 pub(crate) fn validate_password(object: &At<'_, '_>, errors: &mut Errors) {
     if let Some(Err(why)) =
-        suffix(object, PASSWORD).and(object.value()).map(|one| password_in(Secret::of(one)))
+        suffix(object, PASSWORD).and(object.value()).map(|secret| password_in(Secret::of(secret)))
     {
         errors.invalid_as(&object.field("data").key("password"), "<secret contents redacted>", why);
     }
@@ -214,7 +214,8 @@ impl Stored {
 
 fn named<'a>(state: &'a State, prefix: &str) -> Vec<(&'a str, &'a Object)> {
     let all = state.list(Kind::ConfigMap, Some(NAMESPACE));
-    all.filter_map(|one| Some((one.key().name.strip_prefix(prefix)?, one))).collect()
+    all.filter_map(|config_map| Some((config_map.key().name.strip_prefix(prefix)?, config_map)))
+        .collect()
 }
 
 /// All schedules, by name.
@@ -232,7 +233,7 @@ pub fn expired<'a>(
     now: Millis,
 ) -> Vec<&'a Backup> {
     let schedule = Stored::get(state, origin.1).and_then(|stored| stored.schedule.ok());
-    let latest = all.iter().rfind(|one| one.origin() == origin && one.began() <= now);
+    let latest = all.iter().rfind(|backup| backup.origin() == origin && backup.began() <= now);
     let mut expired = match schedule.zip(latest) {
         // Otherwise the backups of a deleted namespace would be replaced by empty ones.
         Some((schedule, latest)) if schedule.namespaces.is_subset(&latest.namespaces) => {
@@ -241,7 +242,7 @@ pub fn expired<'a>(
         Some(_) | None => Vec::new(),
     };
     let needed = being_restored(state, now);
-    expired.retain(|one| needed.as_ref().is_ok_and(|needed| !needed.contains(&one.id)));
+    expired.retain(|backup| needed.as_ref().is_ok_and(|needed| !needed.contains(&backup.id)));
     expired
 }
 

@@ -38,15 +38,15 @@ pub(crate) fn served<'a>(
     ingresses: impl Iterator<Item = &'a Object>,
 ) -> Vec<Ingress> {
     let mut ingresses: Vec<_> = ingresses.into_iter().collect();
-    ingresses.sort_by_cached_key(|one| {
-        let is_clone = clones::original(state, &one.key().namespace).is_some();
-        (is_clone, one.meta().created, one.key())
+    ingresses.sort_by_cached_key(|ingress| {
+        let is_clone = clones::original(state, &ingress.key().namespace).is_some();
+        (is_clone, ingress.meta().created, ingress.key())
     });
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
-    let parse = |one: &Object| serde_json::from_slice::<Ingress>(one.body()).ok();
+    let parse = |ingress: &Object| serde_json::from_slice::<Ingress>(ingress.body()).ok();
     let typed = ingresses.into_iter().filter_map(parse);
-    typed.filter(|one| elsewhere(class(one), &classes).is_none()).collect()
+    typed.filter(|ingress| elsewhere(class(ingress), &classes).is_none()).collect()
 }
 
 fn class(ingress: &Ingress) -> Option<&str> {
@@ -76,7 +76,7 @@ pub(crate) fn admit(state: &State, old: Option<&Object>, new: &Object) -> Result
     }
     let mut owners = recorded(state);
     // The controller may not have recorded the newest Ingresses yet.
-    let has_added_name = |one: &&Object| added.iter().any(|host| may_contain(one, host));
+    let has_added_name = |ingress: &&Object| added.iter().any(|host| may_contain(ingress, host));
     let rivals = state.list(Kind::Ingress, None).filter(has_added_name);
     owners.adopt(&served(state, rivals));
     let namespace = &new.key().namespace;

@@ -32,7 +32,9 @@ const UNUSED_KEPT: usize = 10;
 
 /// The ConfigMaps of all records.
 pub fn objects(state: &State) -> impl Iterator<Item = &Object> {
-    state.list(Kind::ConfigMap, Some(NAMESPACE)).filter(|one| one.key().name.starts_with(PREFIX))
+    state
+        .list(Kind::ConfigMap, Some(NAMESPACE))
+        .filter(|config_map| config_map.key().name.starts_with(PREFIX))
 }
 
 /// The record in a ConfigMap; `None` if it is damaged.
@@ -76,10 +78,10 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
     let is_assigned = |record: &Record| {
         let mark = record.copy_mark();
         let lacking = || COPIES - holders(state, record).take(COPIES).count();
-        let has_room = |one: &&Object| one.node().is_some_and(|view| !view.disk_pressure);
-        let candidates = ready_nodes(state).filter(has_room).filter(|one| !has_copy(one, &mark));
+        let has_room = |node: &&Object| node.node().is_some_and(|view| !view.disk_pressure);
+        let candidates = ready_nodes(state).filter(has_room).filter(|node| !has_copy(node, &mark));
         own.is_some_and(|own| has_copy(own, &mark))
-            || candidates.take(lacking()).any(|one| &*one.key().name == node)
+            || candidates.take(lacking()).any(|candidate| &*candidate.key().name == node)
     };
     let all: Vec<_> = objects(state).map(parse).collect();
     Assignment {
@@ -101,13 +103,15 @@ pub fn needed(state: &State, template_of: fn(Kind) -> Option<&'static str>) -> B
     };
     let mut names = BTreeSet::new();
     for (kind, template) in Kind::all().filter_map(|kind| Some((kind, template_of(kind)?))) {
-        for object in state.list(kind, None).filter(|one| !is_covered(one)) {
+        for object in state.list(kind, None).filter(|object| !is_covered(object)) {
             names.extend(of_template(&object.to_value(), template));
         }
     }
     for (_, record) in release::records(state, None) {
-        let is_kept = |one: &&Release| matches!(one.outcome, Outcome::Succeeded | Outcome::Running);
-        let images = record.items.iter().filter(is_kept).flat_map(|one| one.images.values());
+        let is_kept =
+            |release: &&Release| matches!(release.outcome, Outcome::Succeeded | Outcome::Running);
+        let images =
+            record.items.iter().filter(is_kept).flat_map(|release| release.images.values());
         names.extend(images.map(|image| ImageName::parse(&image.name).canonical()));
     }
     names
@@ -165,8 +169,8 @@ pub fn save(
     let is_unused = |other: Record| {
         ImageName::parse(&other.name).name == repository && !needed.contains(&other.canonical())
     };
-    let others = objects(state).filter(|one| one.key() != key);
-    let mut unused: Vec<_> = others.filter(|one| parse(one).is_some_and(is_unused)).collect();
-    unused.sort_by_key(|one| std::cmp::Reverse(one.revision()));
+    let others = objects(state).filter(|object| object.key() != key);
+    let mut unused: Vec<_> = others.filter(|object| parse(object).is_some_and(is_unused)).collect();
+    unused.sort_by_key(|object| std::cmp::Reverse(object.revision()));
     Some(unused.into_iter().skip(UNUSED_KEPT).map(Write::remove).fold(write, Write::and))
 }

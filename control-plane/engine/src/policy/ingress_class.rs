@@ -15,7 +15,7 @@ pub fn list(state: &State) -> Vec<Value> {
 
 /// Extracts the fields that class selection depends on.
 pub fn read(classes: &[Value]) -> Vec<Class<'_>> {
-    classes.iter().map(|one| class(IngressClass::of(one))).collect()
+    classes.iter().map(|other| class(IngressClass::of(other))).collect()
 }
 
 fn class(value: &IngressClass) -> Class<'_> {

@@ -73,7 +73,7 @@ impl Affinity {
         let terms = volume.spec().node_affinity().required().node_selector_terms_json().as_array();
         Self {
             required: terms.map(|terms| {
-                terms.iter().map(|one| Term::read(NodeSelectorTerm::of(one))).collect()
+                terms.iter().map(|term| Term::read(NodeSelectorTerm::of(term))).collect()
             }),
             ..Self::default()
         }
@@ -103,7 +103,7 @@ impl Affinity {
             .iter()
             .flatten()
             .flat_map(|term| &term.0)
-            .flat_map(|one| &one.values)
+            .flat_map(|requirement| &requirement.values)
             .map(AsRef::as_ref)
             .collect();
         values.join(", ")
@@ -138,7 +138,7 @@ impl Term {
     }
 
     fn matches(&self, name: &str, labels: &Labels) -> bool {
-        !self.0.is_empty() && self.0.iter().all(|one| one.holds(name, labels))
+        !self.0.is_empty() && self.0.iter().all(|requirement| requirement.holds(name, labels))
     }
 }
 

@@ -118,7 +118,9 @@ pub(crate) fn group_name(object: &Object) -> Option<String> {
 pub(crate) fn requests_room(job: &Object) -> bool {
     let waits_for = |wait: Wait| {
         let queued = may_contain(job, wait.reason()).then(|| job.parse_condition(QUEUED));
-        queued.flatten().is_some_and(|one| one.status() == "True" && one.reason() == wait.reason())
+        queued.flatten().is_some_and(|condition| {
+            condition.status() == "True" && condition.reason() == wait.reason()
+        })
     };
     waits_for(Wait::Nodes) && !has_started(job) || waits_for(Wait::Reserved)
 }

@@ -234,8 +234,9 @@ pub fn key(kind: Kind, namespace: &str, project: &str) -> Key {
 /// Whether a text can be the value of a project's label.
 #[must_use]
 pub fn is_project_name(name: &str) -> bool {
-    let is_allowed =
-        |one: char| one.is_ascii_lowercase() || one.is_ascii_digit() || "-_.".contains(one);
+    let is_allowed = |character: char| {
+        character.is_ascii_lowercase() || character.is_ascii_digit() || "-_.".contains(character)
+    };
     (1..=63).contains(&name.len()) && name.chars().all(is_allowed)
 }
 
@@ -257,7 +258,7 @@ impl Record {
 
     /// The good releases, newest first.
     pub fn good(&self) -> impl Iterator<Item = &Release> {
-        self.items.iter().rev().filter(|one| one.outcome == Outcome::Succeeded)
+        self.items.iter().rev().filter(|release| release.outcome == Outcome::Succeeded)
     }
 
     /// The last good release.
@@ -268,14 +269,14 @@ impl Record {
 
     /// The attempts since the last good release, newest first.
     pub fn attempts(&self) -> impl Iterator<Item = &Release> {
-        self.items.iter().rev().take_while(|one| one.outcome != Outcome::Succeeded)
+        self.items.iter().rev().take_while(|release| release.outcome != Outcome::Succeeded)
     }
 
     /// The last attempt that has ended and left something behind, unless a command is at work.
     #[must_use]
     pub fn unfinished(&self) -> Option<&Release> {
         let last = self.items.last()?;
-        let found = self.attempts().find(|one| !one.left.is_empty());
+        let found = self.attempts().find(|release| !release.left.is_empty());
         if last.outcome != Outcome::Running { found } else { None }
     }
 
@@ -398,8 +399,8 @@ pub fn records<'a>(
     namespace: Option<&'a str>,
 ) -> impl Iterator<Item = (&'a Object, Record)> {
     let all = state.list(Kind::ConfigMap, namespace);
-    let labelled = all.filter(|one| one.meta().labels.get(LABEL).is_some());
-    labelled.filter_map(|one| Some((one, Record::read(&one.to_value()).ok()?)))
+    let labelled = all.filter(|config_map| config_map.meta().labels.get(LABEL).is_some());
+    labelled.filter_map(|config_map| Some((config_map, Record::read(&config_map.to_value()).ok()?)))
 }
 
 /// The number of the last release or attempt of an object's project.
@@ -408,7 +409,7 @@ pub fn last_number(state: &State, object: &Object) -> Option<u32> {
     let project = object.meta().labels.get(COMPOSE_PROJECT)?;
     let stored = state.get(&key(Kind::ConfigMap, &object.key().namespace, project))?;
     let record = Record::read(&stored.to_value()).ok()?;
-    record.items.iter().map(|one| one.number).max()
+    record.items.iter().map(|release| release.number).max()
 }
 
 /// Whether a command is at work on the project of a record.

@@ -181,10 +181,10 @@ pub fn record_of(state: &State, claim: &Key) -> Option<Record> {
 /// The replicated PersistentVolumes, each with its JSON and its record.
 pub fn volumes(state: &State) -> impl Iterator<Item = (&Object, Value, Record)> {
     let all = state.list(Kind::PersistentVolume, None);
-    all.filter(|one| may_contain(one, DRIVER)).filter_map(|one| {
-        let value = one.to_value();
+    all.filter(|volume| may_contain(volume, DRIVER)).filter_map(|volume| {
+        let value = volume.to_value();
         let record = replicated::image(&value).and(Record::of(&value))?;
-        Some((one, value, record))
+        Some((volume, value, record))
     })
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Pod) {
     let account = find(state, namespace, name(pod));
     // Few accounts have these fields, and a substring search is cheaper than parsing.
     let account = account
-        .filter(|one| may_contain(one, AUTOMOUNT) || may_contain(one, "imagePullSecrets"))
+        .filter(|object| may_contain(object, AUTOMOUNT) || may_contain(object, "imagePullSecrets"))
         .map(Object::parse::<ServiceAccount>)
         .unwrap_or_default();
     if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {

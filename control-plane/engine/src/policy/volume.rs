@@ -133,7 +133,8 @@ pub fn claims_of(pod: &Object) -> Vec<Key> {
         return Vec::new();
     }
     let value = pod.parse::<Pod>();
-    let names = value.spec().volumes().iter().filter_map(|one| volume::claim_name(&value, one));
+    let names =
+        value.spec().volumes().iter().filter_map(|volume| volume::claim_name(&value, volume));
     names.map(|name| Key::new(Kind::PersistentVolumeClaim, &pod.key().namespace, &name)).collect()
 }
 

@@ -19,14 +19,16 @@ pub(crate) enum DaemonEligibility {
 /// Returns a function that classifies nodes for a DaemonSet's pod spec.
 pub(crate) fn daemon_eligibility(spec: &PodSpec) -> impl Fn(&Object) -> DaemonEligibility {
     let affinity = Affinity::read(spec);
-    let tolerations: Vec<_> = spec.tolerations().iter().map(|one| Toleration::read(one)).collect();
+    let tolerations: Vec<_> =
+        spec.tolerations().iter().map(|toleration| Toleration::read(toleration)).collect();
     move |node| {
         let name = &node.key().name;
         let named = spec.node_name();
         let repels = |effect| {
             let mut taints = node.node().into_iter().flat_map(|view| &view.taints);
             taints.any(|taint| {
-                taint.effect == effect && !tolerations.iter().any(|one| one.tolerates(taint))
+                taint.effect == effect
+                    && !tolerations.iter().any(|toleration| toleration.tolerates(taint))
             })
         };
         let is_meant =

@@ -163,7 +163,7 @@ impl Demand {
             ports: view.host_ports,
             published: published::ports(pod),
             affinity: Affinity::read(spec),
-            tolerations: tolerations.map(|one| Toleration::read(one)).collect(),
+            tolerations: tolerations.map(|toleration| Toleration::read(toleration)).collect(),
             terms: Terms::read(pod, spec),
             claims: Claim::all(pod, spec),
             group: group.map(|name| Key::new(Kind::PodGroup, &pod.key().namespace, name)),

@@ -37,7 +37,7 @@ pub(super) fn pods(unit: &[Class]) -> impl Iterator<Item = &Pod> {
 }
 
 pub(super) fn assignment(placed: &[Placement]) -> Assignment {
-    placed.iter().map(|one| (one.pod.key().clone(), one.slot)).collect()
+    placed.iter().map(|placement| (placement.pod.key().clone(), placement.slot)).collect()
 }
 
 /// Places the pods of `unit` that fit on a node, and leaves the others in `unit`. A pod goes to its nominated or

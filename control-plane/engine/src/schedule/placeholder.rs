@@ -48,7 +48,7 @@ impl Requests {
     }
 
     pub(super) fn lacks_quota(&self, group: &Key) -> bool {
-        self.by_group.get(group).is_some_and(|one| one.lacks_quota)
+        self.by_group.get(group).is_some_and(|request| request.lacks_quota)
     }
 
     fn groups_in(&self, namespace: &str) -> impl Iterator<Item = &Key> {
@@ -158,7 +158,7 @@ struct Trial<'a> {
 impl<'a> Trial<'a> {
     fn new(state: &'a State, cluster: &mut Cluster, pods: &[Vec<Object>], needed: usize) -> Self {
         let class = |objects: &Vec<Object>| Class {
-            pods: objects.iter().filter_map(|one| cluster.add(one)).collect(),
+            pods: objects.iter().filter_map(|object| cluster.add(object)).collect(),
             ..Class::default()
         };
         Self {

@@ -30,7 +30,7 @@ impl Pool {
         let read = |kind, size| {
             let live = state.list(kind, None).filter(|object| object.meta().deletion.is_none());
             let mut all: Vec<_> = live.map(|object| Storage::read(object, size)).collect();
-            all.sort_by_key(|one| one.bytes);
+            all.sort_by_key(|storage| storage.bytes);
             all.into_iter()
         };
         Self {

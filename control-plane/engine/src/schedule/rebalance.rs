@@ -35,8 +35,8 @@ pub(crate) fn next_move(state: &State, stamper: &mut Stamper) -> Option<Vec<Writ
     state.list(Kind::Node, None).find(|node| is_new(node, now))?;
     let opted_in: Vec<&Object> = state
         .list(Kind::Deployment, None)
-        .filter_map(|one| Some((one, one.parse_if(settings::REBALANCE.key)?)))
-        .filter_map(|(one, deployment)| has_opted_in(&deployment).then_some(one))
+        .filter_map(|deployment| Some((deployment, deployment.parse_if(settings::REBALANCE.key)?)))
+        .filter_map(|(object, deployment)| has_opted_in(&deployment).then_some(object))
         .collect();
     opted_in.first()?;
     let mut all = opted_in.iter().flat_map(|deployment| pods(state, deployment));

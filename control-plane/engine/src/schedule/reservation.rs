@@ -88,7 +88,7 @@ impl Gangs {
 
     /// The nodes that are reserved for a gang, if it is the first.
     pub(super) fn reserved_for(&self, group: &Key) -> Option<&Assignment> {
-        let own = self.reservation.as_ref().filter(|one| one.group == *group);
+        let own = self.reservation.as_ref().filter(|reservation| reservation.group == *group);
         own.map(|own| &own.nodes)
     }
 
@@ -109,7 +109,8 @@ impl Gangs {
 
     /// Gives the reserved node of each placeholder to a real pod of the same Job.
     pub(super) fn hand_over(&mut self, group: &Key, placeholders: &[Pod], real: &[Pod]) {
-        let Some(own) = self.reservation.as_mut().filter(|one| one.group == *group) else {
+        let Some(own) = self.reservation.as_mut().filter(|reservation| reservation.group == *group)
+        else {
             return;
         };
         let mut slots = BTreeMap::<_, Vec<_>>::new();
@@ -170,7 +171,7 @@ impl Cluster {
         let first = first.map(|(group, gang)| (group.clone(), gang.clone()));
         let wanted = first.as_ref().map(|(group, gang)| (group, &gang.nodes));
         let current = self.gangs.reservation.as_ref();
-        if wanted == current.map(|one| (&one.group, &one.nodes)) {
+        if wanted == current.map(|reservation| (&reservation.group, &reservation.nodes)) {
             return;
         }
         self.count_reservation(false);
@@ -190,7 +191,9 @@ impl Cluster {
 
     /// Lets the running batch pods of a gang's namespace use its reserved room, because the gang may need their quota.
     pub(super) fn await_namespace(&mut self, group: &Key) {
-        let Some(mut own) = self.gangs.reservation.take_if(|one| one.group == *group) else {
+        let Some(mut own) =
+            self.gangs.reservation.take_if(|reservation| reservation.group == *group)
+        else {
             return;
         };
         let placed = self.placed_pods();
@@ -231,7 +234,9 @@ impl Cluster {
 
     pub(super) fn count_reservation(&mut self, is_counted: bool) {
         let reservation = self.gangs.reservation.as_mut();
-        let Some(reservation) = reservation.filter(|one| one.is_counted != is_counted) else {
+        let Some(reservation) =
+            reservation.filter(|reservation| reservation.is_counted != is_counted)
+        else {
             return;
         };
         reservation.is_counted = is_counted;
@@ -269,8 +274,8 @@ impl Cluster {
     ) -> (Vec<Placement>, Option<String>) {
         let mut rest = unit.to_vec();
         let placed = place(self, snapshot, &mut rest, preferred);
-        for one in &placed {
-            self.unplace(one.pod.key());
+        for placement in &placed {
+            self.unplace(placement.pod.key());
         }
         (placed, rest.first().map(|class| class.why.to_string()))
     }

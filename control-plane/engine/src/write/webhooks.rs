@@ -172,6 +172,6 @@ impl<'a> Reviewed<'a> {
     pub(super) fn may_mutate(self) -> bool {
         let state = self.request.state;
         let webhooks = self.attempt.matches(state);
-        webhooks.iter().any(|one| one.is_mutating) || self.attempt.has_mutating_policies(state)
+        webhooks.iter().any(|found| found.is_mutating) || self.attempt.has_mutating_policies(state)
     }
 }

@@ -109,7 +109,7 @@ impl Client {
         let status = value.unwrap_or_default();
         let message: String = text(&status, "/message")
             .chars()
-            .filter(|one| !one.is_control())
+            .filter(|character| !character.is_control())
             .take(MESSAGE_CHARACTERS_MAX)
             .collect();
         let colon = if message.is_empty() { "" } else { ": " };

@@ -57,15 +57,15 @@ impl Cache {
 /// malformed entry would make the whole document unreadable for clients.
 fn aggregate(group: &str, version: &str, list: &Value) -> Value {
     let mut resources = Map::new();
-    for one in items(list, "/resources") {
+    for other in items(list, "/resources") {
         let or = |pointer, default| {
-            Some(text(one, pointer)).filter(|own| !own.is_empty()).unwrap_or(default)
+            Some(text(other, pointer)).filter(|own| !own.is_empty()).unwrap_or(default)
         };
-        let kind = json!({"group": or("/group", group), "version": or("/version", version), "kind": text(one, "/kind")});
-        let words = |pointer| texts(one, pointer).collect::<Value>();
-        let name = text(one, "/name");
+        let kind = json!({"group": or("/group", group), "version": or("/version", version), "kind": text(other, "/kind")});
+        let words = |pointer| texts(other, pointer).collect::<Value>();
+        let name = text(other, "/name");
         let (name, part) = name.split_once('/').unwrap_or((name, ""));
-        let scope = if flag(one, "/namespaced") { "Namespaced" } else { "Cluster" };
+        let scope = if flag(other, "/namespaced") { "Namespaced" } else { "Cluster" };
         // Metrics adapters list subresources without their parent, which then has an empty kind.
         let resource = resources.entry(name).or_insert_with(|| {
             json!({"resource": name, "scope": scope, "singularResource": "", "verbs": [], "subresources": [],
@@ -73,7 +73,7 @@ fn aggregate(group: &str, version: &str, list: &Value) -> Value {
         });
         if part.is_empty() {
             set(resource, "responseKind", kind);
-            set(resource, "singularResource", text(one, "/singularName"));
+            set(resource, "singularResource", text(other, "/singularName"));
             set(resource, "verbs", words("/verbs"));
             set(resource, "shortNames", words("/shortNames"));
             set(resource, "categories", words("/categories"));

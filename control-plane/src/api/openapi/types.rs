@@ -262,11 +262,11 @@ mod tests {
     #[test]
     fn every_kind_and_nearly_every_field_is_described() {
         let types = definitions(OpenApiVersion::V3, Kind::all().map(Resource::from));
-        let is_kind = |one: &&Value| one.get("x-kubernetes-group-version-kind").is_some();
+        let is_kind = |other: &&Value| other.get("x-kubernetes-group-version-kind").is_some();
         for kind in types.values().filter(is_kind) {
             assert!(kind["description"].is_string(), "{kind}");
         }
-        let fields = types.values().filter_map(|one| one["properties"].as_object());
+        let fields = types.values().filter_map(|other| other["properties"].as_object());
         let (with, without): (Vec<_>, Vec<_>) =
             fields.flatten().partition(|(_, field)| field["description"].is_string());
         assert!(without.len() * 50 < with.len(), "{without:?}");

@@ -35,7 +35,7 @@ pub(super) fn metrics(page: &mut Page, report: &Report) {
     );
     // Several pods may share a claim.
     let volumes = report.pods.iter().flat_map(|pod| &pod.volumes);
-    let claims: BTreeMap<_, _> = volumes.map(|one| (&one.claim, one.stats)).collect();
+    let claims: BTreeMap<_, _> = volumes.map(|report| (&report.claim, report.stats)).collect();
     for (claim, stats) in claims {
         let labels =
             Labels::of([("namespace", &*claim.namespace), ("persistentvolumeclaim", &*claim.name)]);
@@ -61,10 +61,10 @@ pub(super) fn cadvisor(page: &mut Page, report: &Report) {
     page.add("machine_memory_bytes", "Installed memory.", &none, report.memory_bytes);
     for pod in &report.pods {
         let of_pod = pod_labels(&none, pod);
-        for one in &pod.containers {
-            let labels = of_pod.with([("container", &*one.name), ("image", &*one.image)]);
-            container(page, &labels, &one.stats);
-            if let Some(time) = one.started_at {
+        for report in &pod.containers {
+            let labels = of_pod.with([("container", &*report.name), ("image", &*report.image)]);
+            container(page, &labels, &report.stats);
+            if let Some(time) = report.started_at {
                 page.add("container_start_time_seconds", START_HELP, &labels, time);
             }
         }
@@ -130,11 +130,11 @@ pub(super) fn resource(page: &mut Page, node: &Labels, report: &Report) {
         let of_pod = pod_labels(node, pod);
         let names = ["pod_cpu_usage_seconds_total", "pod_memory_working_set_bytes"];
         usage(page, names, &of_pod, &pod.total());
-        for one in pod.running() {
-            let labels = of_pod.with([("container", &*one.name)]);
+        for report in pod.running() {
+            let labels = of_pod.with([("container", &*report.name)]);
             let names = ["container_cpu_usage_seconds_total", "container_memory_working_set_bytes"];
-            usage(page, names, &labels, &one.stats);
-            if let Some(time) = one.started_at {
+            usage(page, names, &labels, &report.stats);
+            if let Some(time) = report.started_at {
                 page.add("container_start_time_seconds", START_HELP, &labels, time);
             }
         }

@@ -141,7 +141,7 @@ impl Derivation {
                     .status_conditions()
                     .iter()
                     .take(ENTRIES_MAX)
-                    .map(|one| (one.type_(), one))
+                    .map(|condition| (condition.type_(), condition))
                     .collect();
                 for (kind, condition) in by_type {
                     status(&labels.with([("condition", kind)]), "status", condition, emit);
@@ -206,7 +206,7 @@ fn status(
 
 fn resources(labels: &Labels, list: &Value, emit: Emit<'_>) {
     let by_label: BTreeMap<_, _> =
-        entries(list, "").take(ENTRIES_MAX).map(|one| (snake_case(one.0), one)).collect();
+        entries(list, "").take(ENTRIES_MAX).map(|entry| (snake_case(entry.0), entry)).collect();
     for (label, (name, quantity)) in by_label {
         let unit = match name {
             "cpu" => "core",

@@ -124,13 +124,13 @@ impl PodReport {
 
     /// The containers that are running.
     pub(super) fn running(&self) -> impl Iterator<Item = &ContainerReport> {
-        self.containers.iter().filter(|one| one.stats.cpu_nanos.is_some())
+        self.containers.iter().filter(|report| report.stats.cpu_nanos.is_some())
     }
 
     /// The CPU time and the working set of the running containers together.
     pub(super) fn total(&self) -> ResourceStats {
         let sum = |counter: fn(&ResourceStats) -> Option<u64>| {
-            self.running().filter_map(|one| counter(&one.stats)).reduce(u64::saturating_add)
+            self.running().filter_map(|report| counter(&report.stats)).reduce(u64::saturating_add)
         };
         ResourceStats {
             cpu_nanos: sum(|stats| stats.cpu_nanos),

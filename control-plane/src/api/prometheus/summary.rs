@@ -18,8 +18,8 @@ pub(super) fn summary(report: &Report, rates: &Measured, now: Millis) -> Value {
         set(memory, "availableBytes", report.memory_bytes.saturating_sub(used));
     }
     set(&mut node, "fs", report.file_system.map(|stats| file_system(&stats, &time)));
-    let running = report.pods.iter().filter(|one| one.running().next().is_some());
-    let pods: Vec<Value> = running.map(|one| pod(one, rates, &time)).collect();
+    let running = report.pods.iter().filter(|report| report.running().next().is_some());
+    let pods: Vec<Value> = running.map(|report| pod(report, rates, &time)).collect();
     let mut summary = json!({"node": node, "pods": pods});
     remove_nulls(&mut summary);
     summary
@@ -28,20 +28,20 @@ pub(super) fn summary(report: &Report, rates: &Measured, now: Millis) -> Value {
 fn pod(report: &PodReport, rates: &Measured, time: &str) -> Value {
     let rates = rates.pod(&report.pod).map(|(containers, _)| containers);
     let nanocores = |name: &str| Some(rates?.get(name)?.cpu_nanocores);
-    let containers = report.running().map(|one| {
-        let mut container = resources(&one.stats, nanocores(&one.name), time);
-        set(&mut container, "name", one.name.as_str());
-        set(&mut container, "startTime", one.started_at.map(Millis::rfc3339));
+    let containers = report.running().map(|report| {
+        let mut container = resources(&report.stats, nanocores(&report.name), time);
+        set(&mut container, "name", report.name.as_str());
+        set(&mut container, "startTime", report.started_at.map(Millis::rfc3339));
         container
     });
-    let volumes = report.volumes.iter().map(|one| {
-        let mut volume = file_system(&one.stats, time);
-        set(&mut volume, "name", one.name.as_str());
-        let claim = json!({"name": &*one.claim.name, "namespace": &*one.claim.namespace});
+    let volumes = report.volumes.iter().map(|report| {
+        let mut volume = file_system(&report.stats, time);
+        set(&mut volume, "name", report.name.as_str());
+        let claim = json!({"name": &*report.claim.name, "namespace": &*report.claim.namespace});
         set(&mut volume, "pvcRef", claim);
         volume
     });
-    let total = report.running().filter_map(|one| nanocores(&one.name));
+    let total = report.running().filter_map(|report| nanocores(&report.name));
     let mut pod = resources(&report.total(), total.reduce(u64::saturating_add), time);
     let (key, uid) = (report.pod.key(), report.pod.meta().uid.as_str());
     let reference = json!({"name": &*key.name, "namespace": &*key.namespace, "uid": uid});

@@ -39,7 +39,7 @@ async fn ip_addresses_follow_the_services() {
     assert_eq!(table["rows"].as_array().unwrap().len(), 1);
     assert_eq!(table["rows"][0]["cells"], json!(["10.43.0.7", "services/shop/a"]));
     let mut all = Events::begin(&server, &format!("{ADDRESSES}?watch=true")).await;
-    let mut one = Events::begin(&server, &format!("{ADDRESSES}/10.43.0.8?watch=true")).await;
+    let mut events = Events::begin(&server, &format!("{ADDRESSES}/10.43.0.8?watch=true")).await;
     let created = server.post(SERVICES, service("b", "10.43.0.8")).await;
     created.is(201);
     let first = server.get(&format!("{ADDRESSES}?limit=1")).await.is(200);
@@ -53,8 +53,8 @@ async fn ip_addresses_follow_the_services() {
     {
         assert_eq!(all.told().await, expected);
     }
-    assert_eq!(one.told().await, "ADDED 10.43.0.8");
-    assert_eq!(one.told().await, "DELETED 10.43.0.8");
+    assert_eq!(events.told().await, "ADDED 10.43.0.8");
+    assert_eq!(events.told().await, "DELETED 10.43.0.8");
     let rest = server.get(&format!("{ADDRESSES}?continue={token}")).await;
     assert_eq!(rest.is(200)["items"][0]["spec"]["parentRef"]["name"], "b");
 }
@@ -64,12 +64,12 @@ async fn derived_kinds_cannot_be_written() {
     let server = Server::new().await;
     let object = json!({"metadata": {"name": "a"}});
     for all in [RANGES, ADDRESSES] {
-        let one = format!("{all}/a");
+        let item_path = format!("{all}/a");
         let answers = [
             server.post(all, object.clone()).await,
-            server.put(&one, object.clone()).await,
-            server.apply(&one, "fieldManager=m", object.to_string()).await,
-            server.delete(&one, Value::Null).await,
+            server.put(&item_path, object.clone()).await,
+            server.apply(&item_path, "fieldManager=m", object.to_string()).await,
+            server.delete(&item_path, Value::Null).await,
             server.delete(all, Value::Null).await,
         ];
         for answer in answers {
@@ -81,7 +81,7 @@ async fn derived_kinds_cannot_be_written() {
         .as_array()
         .unwrap()
         .iter()
-        .find(|one| one["name"] == "ipaddresses")
+        .find(|resource| resource["name"] == "ipaddresses")
         .unwrap();
     assert_eq!(addresses["verbs"], json!(["get", "list", "watch"]));
 }

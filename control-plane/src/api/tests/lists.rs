@@ -108,8 +108,8 @@ async fn a_table_has_a_row_for_each_object() {
     let cells = &table["rows"][0]["cells"];
     assert_eq!((&cells[0], &cells[1], &cells[2]), (&json!("a"), &json!("0/1"), &json!("Pending")));
     assert_eq!(table["rows"][0]["object"]["kind"], "PartialObjectMetadata");
-    let one = server.table(&format!("{PODS}/a?includeObject=Object")).await.is(200);
-    assert_eq!(one["rows"][0]["object"]["kind"], "Pod");
+    let single = server.table(&format!("{PODS}/a?includeObject=Object")).await.is(200);
+    assert_eq!(single["rows"][0]["object"]["kind"], "Pod");
     server.table(&format!("{PODS}?includeObject=Some")).await.fails(400, "includeObject");
 }
 

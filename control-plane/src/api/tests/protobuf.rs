@@ -149,7 +149,7 @@ fn every_field_of_every_kind_is_the_same_in_protobuf_and_json() {
         let Some(of) = schema::of(&version, &kind) else {
             continue;
         };
-        unseen.retain(|one| Some(*one) != Kind::find(&version, &kind));
+        unseen.retain(|other| Some(*other) != Kind::find(&version, &kind));
         let body = STANDARD.decode(text(&line, "/protobuf")).unwrap();
         let mut ours = protobuf::decode(&body).unwrap_or_else(|error| panic!("{kind}: {error}"));
         // Go prints some zero values that mean the same as no value. Every request is normalized like this.

@@ -200,7 +200,7 @@ async fn webhooks_see_defaults_and_each_others_changes() {
     let asked = hooked.asked();
     assert_eq!(asked[0]["object"]["spec"]["restartPolicy"], "Always");
     assert_eq!(asked[0]["userInfo"]["username"], "admin");
-    let seen = asked.iter().map(|one| one["object"]["metadata"]["annotations"].is_object());
+    let seen = asked.iter().map(|review| review["object"]["metadata"]["annotations"].is_object());
     assert_eq!(seen.collect::<Vec<_>>(), [false, false, true, true]);
 }
 

@@ -118,10 +118,10 @@ impl Webhooks {
 
     fn take_idle(&self, config: &ClientConfig, backends: &[Backend]) -> Option<Connection> {
         let mut idle = lock(&self.idle);
-        idle.retain(|one| !one.sender.is_closed());
-        let index = idle
-            .iter()
-            .rposition(|one| one.config == *config && backends.contains(&one.backend))?;
+        idle.retain(|connection| !connection.sender.is_closed());
+        let index = idle.iter().rposition(|connection| {
+            connection.config == *config && backends.contains(&connection.backend)
+        })?;
         Some(idle.remove(index))
     }
 

@@ -73,8 +73,8 @@ pub enum JudgeError {
 /// # Errors
 /// [`JudgeError`] if the reports are inconsistent.
 pub fn judge(survivors: &[Survivor], chosen: usize) -> Result<Verdict, JudgeError> {
-    let one = survivors.get(chosen).ok_or(JudgeError::NoSurvivor)?;
-    check(survivors, one)?;
+    let candidate = survivors.get(chosen).ok_or(JudgeError::NoSurvivor)?;
+    check(survivors, candidate)?;
     let best = survivors
         .iter()
         .enumerate()
@@ -87,25 +87,25 @@ pub fn judge(survivors: &[Survivor], chosen: usize) -> Result<Verdict, JudgeErro
     Ok(Verdict {
         chosen,
         best,
-        done: is_alone(one),
-        recovered: survivors.iter().position(|other| other.id != one.id && is_alone(other)),
+        done: is_alone(candidate),
+        recovered: survivors.iter().position(|other| other.id != candidate.id && is_alone(other)),
         quorum_survives: has_quorum(most, &present),
         may_have_lost: has_quorum(most, &missing),
-        member: voters.contains(&one.id) || most.learners.contains(&one.id),
-        forfeits_committed: committed.filter(|committed| *committed > one.last_index),
+        member: voters.contains(&candidate.id) || most.learners.contains(&candidate.id),
+        forfeits_committed: committed.filter(|committed| *committed > candidate.last_index),
         missing: missing.into_iter().collect(),
     })
 }
 
-fn check(survivors: &[Survivor], one: &Survivor) -> Result<(), JudgeError> {
+fn check(survivors: &[Survivor], other: &Survivor) -> Result<(), JudgeError> {
     let mut seen = BTreeSet::new();
     for survivor in survivors {
         let id = survivor.id;
         if survivor.format != FORMAT {
             return Err(JudgeError::Format { id });
         }
-        if survivor.cluster != one.cluster {
-            let ids = (one.id, id);
+        if survivor.cluster != other.cluster {
+            let ids = (other.id, id);
             return Err(JudgeError::Clusters { ids });
         }
         if !seen.insert(id) {

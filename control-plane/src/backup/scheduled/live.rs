@@ -27,7 +27,7 @@ pub(super) async fn describe(
         ..Backup::default()
     };
     let objects = contents::objects(&state, &backup.namespaces);
-    if !objects.iter().any(|one| one.kind() == Kind::Namespace) {
+    if !objects.iter().any(|object| object.kind() == Kind::Namespace) {
         return Err(Status::not_found(Kind::Namespace, namespace).into());
     }
     for object in &objects {

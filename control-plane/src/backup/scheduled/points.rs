@@ -65,7 +65,7 @@ impl Backups {
         change: impl Fn(&mut Points, &State) -> Vec<CopyContents>,
     ) -> io::Result<Points> {
         let read = |state: &State| {
-            let stored = state.get(&empty.key()).and_then(|one| Points::read(one).ok());
+            let stored = state.get(&empty.key()).and_then(|object| Points::read(object).ok());
             stored.unwrap_or_else(|| empty.clone())
         };
         let write = |state: &State| {
@@ -142,8 +142,8 @@ impl Backups {
 
 async fn prune(repository: &Repository, needed: &BTreeSet<String>) -> io::Result<()> {
     let all = repository.snapshots().await?;
-    let is_emptied = all.iter().all(|one| !needed.contains(&one.id));
-    let ids = all.into_iter().map(|one| one.id);
+    let is_emptied = all.iter().all(|snapshot| !needed.contains(&snapshot.id));
+    let ids = all.into_iter().map(|snapshot| snapshot.id);
     let unneeded: Vec<_> = ids.filter(|id| !needed.contains(id)).collect();
     if !unneeded.is_empty() {
         repository.forget(&unneeded).await?;
@@ -235,17 +235,18 @@ impl Project {
                 points.password = hex::encode(rand::random::<[u8; 24]>());
                 points.repository_name = format!("points-{:016x}", rand::random::<u64>());
             }
-            let used: Vec<_> = subjects.iter().map(|one| location(points, &one.node)).collect();
+            let used: Vec<_> =
+                subjects.iter().map(|subject| location(points, &subject.node)).collect();
             points.untidy.extend(used);
             Vec::new()
         };
         let untidy = self.read(&state)?.untidy;
         let points = self.change(intent).await?;
         let mut point = ReleasePoint { before, time: now().rfc3339(), claims: BTreeMap::new() };
-        for node in subjects.iter().map(|one| one.node.clone()).collect::<BTreeSet<_>>() {
+        for node in subjects.iter().map(|subject| subject.node.clone()).collect::<BTreeSet<_>>() {
             let location = location(&points, &node);
             let repository = self.backups.open_points(&points, &location, true).await?;
-            for subject in subjects.iter().filter(|one| one.node == node) {
+            for subject in subjects.iter().filter(|subject| subject.node == node) {
                 let name = subject.claim.key().name.to_string();
                 let saved = self.save(&repository, &location, subject).await;
                 let source =
@@ -255,7 +256,7 @@ impl Project {
         }
         let record = |points: &mut Points| {
             points.untidy.clone_from(&untidy);
-            let unneeded = points.drop_points(|_, one| one.before == before);
+            let unneeded = points.drop_points(|_, point| point.before == before);
             points.items.push(point.clone());
             unneeded
         };
@@ -382,11 +383,11 @@ impl Project {
             let mut points = self.read(state)?;
             points.staged.clear();
             // Volumes that return to their claims are no longer a point.
-            let is_used_up = |one: &ReleasePoint| {
-                one.before == release
-                    && one.claims.values().any(|source| source.repository().is_none())
+            let is_used_up = |point: &ReleasePoint| {
+                point.before == release
+                    && point.claims.values().any(|source| source.repository().is_none())
             };
-            points.items.retain(|one| !is_used_up(one));
+            points.items.retain(|point| !is_used_up(point));
             points.items.push(ReleasePoint {
                 before: by,
                 time: now().rfc3339(),
@@ -429,7 +430,7 @@ fn growth(points: &Points, subjects: &[Subject]) -> BTreeMap<String, u64> {
     let mut needed = BTreeMap::<String, u64>::new();
     for subject in subjects {
         let earlier =
-            points.items.iter().filter_map(|one| one.claims.get(&*subject.claim.key().name));
+            points.items.iter().filter_map(|point| point.claims.get(&*subject.claim.key().name));
         let sizes = earlier.filter_map(|source| match source {
             PointLocation::Snapshot { repository, bytes, .. } => {
                 (release_points::node_of(repository)? == subject.node).then_some(*bytes)

@@ -71,14 +71,15 @@ pub(super) async fn run(backups: &Backups) {
 
 fn due(state: &State, now: Millis) -> HashMap<Queue, Vec<Job>> {
     let mut schedules = policy::schedules(state);
-    schedules.retain(|one| one.is_due(now));
-    schedules.sort_by_key(|one| one.due(now));
-    let runs = schedules.into_iter().map(|one| Job::Schedule(one.name));
+    schedules.retain(|stored| stored.is_due(now));
+    schedules.sort_by_key(|stored| stored.due(now));
+    let runs = schedules.into_iter().map(|stored| Job::Schedule(stored.name));
     let mut queues = HashMap::from([(Queue::Schedules, runs.into_iter().collect::<Vec<_>>())]);
     let drills = policy::drill::due(state, now).map(|(namespace, _)| Job::Drill(namespace.into()));
     queues.insert(Queue::Drills, drills.collect());
-    let untidy = policy::release_points::all(state).filter(|one| one.needs_cleaning(state, now));
-    queues.insert(Queue::Points, untidy.map(|one| Job::Points(one.key())).collect());
+    let untidy =
+        policy::release_points::all(state).filter(|points| points.needs_cleaning(state, now));
+    queues.insert(Queue::Points, untidy.map(|points| Job::Points(points.key())).collect());
     for volume in state.list(Kind::PersistentVolume, None) {
         for task in tasks::due(state, volume, now) {
             let queue = match &task {

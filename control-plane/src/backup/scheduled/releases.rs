@@ -113,7 +113,9 @@ impl Project {
         // Otherwise a user could fill the cluster with the clones of clones.
         let state = self.state();
         let own = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
-        if own.is_some_and(|one| one.meta().labels.get(policy::clones::DRILL_OF).is_some()) {
+        if own.is_some_and(|namespace| {
+            namespace.meta().labels.get(policy::clones::DRILL_OF).is_some()
+        }) {
             return Err(io::Error::other("the namespace is itself a temporary clone"));
         }
         let session = self.backups.session()?;

@@ -47,13 +47,17 @@ impl Backups {
                 let found =
                     when_unlocked(progress, || repository.verify(read_data, progress)).await?;
                 let all = list(&repository, progress).await?;
-                let is_damaged = |one: &Backup| {
-                    one.snapshots().any(|data| found.damaged_snapshots.contains(&data.snapshot))
+                let is_damaged = |backup: &Backup| {
+                    backup.snapshots().any(|data| found.damaged_snapshots.contains(&data.snapshot))
                 };
                 json!(Verification {
                     backups: all.len(),
                     read_bytes: found.read_bytes,
-                    damaged_backups: all.into_iter().filter(is_damaged).map(|one| one.id).collect(),
+                    damaged_backups: all
+                        .into_iter()
+                        .filter(is_damaged)
+                        .map(|backup| backup.id)
+                        .collect(),
                     problems: found.problems,
                 })
             }

@@ -72,8 +72,9 @@ pub(super) async fn perform(backups: &Backups, stored: &Stored) -> Run {
 
 /// The loaded images of these objects. With [`Images::All`], the whole cluster also has all others that still exist.
 fn images_of(state: &State, objects: &[&Object], schedule: &Schedule) -> Vec<Record> {
-    let of =
-        |one: &&Object| pod_template(one.kind()).map(|at| images::of_template(&one.to_value(), at));
+    let of = |object: &&Object| {
+        pod_template(object.kind()).map(|at| images::of_template(&object.to_value(), at))
+    };
     let used: Vec<_> = objects.iter().filter_map(of).flatten().collect();
     let is_included = |record: &Record| {
         used.contains(&record.canonical())
@@ -218,13 +219,13 @@ error
         let state = state.map_err(io::Error::other)?;
         let objects = contents::objects(&state, &self.schedule.namespaces);
         let time = jiff::Timestamp::now();
-        let of = |kind| objects.iter().filter(move |one| one.kind() == kind);
+        let of = |kind| objects.iter().filter(move |object| object.kind() == kind);
         let mut backup = Backup {
             id: format!("{}-{:04x}", time.strftime("%Y%m%d-%H%M%S"), rand::random::<u16>()),
             time: Millis::from(time).rfc3339(),
             schedule: self.stored.name.clone(),
             cluster: cluster_name(&state),
-            namespaces: of(Kind::Namespace).map(|one| one.key().name.to_string()).collect(),
+            namespaces: of(Kind::Namespace).map(|object| object.key().name.to_string()).collect(),
             ..Backup::default()
         };
         for name in self.schedule.namespaces.difference(&backup.namespaces) {
@@ -233,7 +234,8 @@ error
                 .push(format!("the schedule names the namespace {name}, which does not exist"));
             backup.missing_namespaces.insert(name.clone());
         }
-        let all: Vec<Object> = of(Kind::PersistentVolumeClaim).map(|one| (*one).clone()).collect();
+        let all: Vec<Object> =
+            of(Kind::PersistentVolumeClaim).map(|object| (*object).clone()).collect();
         let mut claims = Vec::new();
         for claim in all {
             let state = coverage(self.backups, &state, &claim).await;
@@ -269,9 +271,9 @@ error
             }
         }
         backup.includes_images = !self.images.is_empty();
-        let of = |one: &&Object| {
-            let template = pod_template(one.kind())?;
-            Some(unsaved::of(one.key(), &one.to_value(), template, &lacking))
+        let of = |object: &&Object| {
+            let template = pod_template(object.kind())?;
+            Some(unsaved::of(object.key(), &object.to_value(), template, &lacking))
         };
         backup.unsaved = objects.iter().filter_map(of).flatten().take(MESSAGES_MAX).collect();
     }
@@ -391,7 +393,7 @@ error
         );
         let snapshots: Vec<String> = expired
             .iter()
-            .flat_map(|one| one.snapshots())
+            .flat_map(|backup| backup.snapshots())
             .map(|data| data.snapshot.clone())
             .collect();
         if !snapshots.is_empty() {

@@ -102,7 +102,8 @@ async fn measure(
     let answer = transfer.walk(data, "measure").await?;
     let mut found: tasks::Measurement = serde_json::from_value(answer)?;
     let state = transfer.store.state();
-    found.is_empty &= current(&state, job).is_some_and(|one| tasks::is_anonymous(&state, one));
+    found.is_empty &=
+        current(&state, job).is_some_and(|object| tasks::is_anonymous(&state, object));
     let write = |state: &State| tasks::measured(current(state, job)?, found.clone());
     update(&transfer.store, write).await?;
     if found.is_empty {

@@ -119,8 +119,8 @@ fn dns_service(state: &State, settings: &Settings, stamper: &mut Stamper) -> Opt
     if state.get(&key).is_some() {
         return None;
     }
-    let services = state.list(Kind::Service, None).filter_map(|one| one.service());
-    let taken: BTreeSet<&IpAddr> = services.flat_map(|one| &one.cluster_ips).collect();
+    let services = state.list(Kind::Service, None).filter_map(|service| service.service());
+    let taken: BTreeSet<&IpAddr> = services.flat_map(|service| &service.cluster_ips).collect();
     let range = settings.services;
     let mut candidates =
         (DNS_ADDRESS..range.len().saturating_sub(1)).map(|number| range.nth(number));

@@ -117,7 +117,7 @@ mod tests {
     }
 
     fn with(mut status: RaftStatus, id: u64, change: impl Fn(&mut FollowerStatus)) -> RaftStatus {
-        status.followers.iter_mut().filter(|one| one.member == id).for_each(change);
+        status.followers.iter_mut().filter(|follower| follower.member == id).for_each(change);
         status
     }
 
@@ -127,8 +127,12 @@ mod tests {
         let cases = [
             ("it follows", status(), Some(MembershipChange::Promote(2))),
             ("it is silent", group(&[1], &[2], &[2]), None),
-            ("it receives a snapshot", with(status(), 2, |one| one.in_snapshot = true), None),
-            ("it has nothing yet", with(status(), 2, |one| one.matched = 0), None),
+            (
+                "it receives a snapshot",
+                with(status(), 2, |follower| follower.in_snapshot = true),
+                None,
+            ),
+            ("it has nothing yet", with(status(), 2, |follower| follower.matched = 0), None),
             ("it lags", RaftStatus { last_index: 100 + LAG_MAX + 1, ..status() }, None),
             (
                 "it is nearly there",

@@ -76,7 +76,7 @@ impl Roster {
     /// Records the address that a member has reported for itself. Returns whether it is new. Ignores non-members.
     pub(crate) fn relocate(&self, id: u64, address: &str) -> bool {
         let mut sources = lock(&self.0.sources);
-        match sources.listed.get(&id).map(|one| one.address == address) {
+        match sources.listed.get(&id).map(|member| member.address == address) {
             None => return false,
             Some(true) => sources.moved.remove(&id),
             Some(false) => sources.moved.insert(id, address.to_owned()),

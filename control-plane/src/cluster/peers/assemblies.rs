@@ -44,14 +44,14 @@ impl PartialSnapshots {
     /// Number of frames already received for this snapshot.
     pub(super) fn frames(&self, which: SnapshotId, now: Instant) -> u64 {
         let kept = self.recent(now);
-        let found = kept.iter().find(|one| one.which == which);
-        found.map_or(0, |one| one.assembly.frames())
+        let found = kept.iter().find(|snapshot| snapshot.which == which);
+        found.map_or(0, |snapshot| snapshot.assembly.frames())
     }
 
     /// Removes and returns the partly received snapshot, so that the transfer can resume; a new one if there is none.
     pub(super) fn take(&self, which: SnapshotId, now: Instant) -> Assembly {
         let mut kept = self.recent(now);
-        let position = kept.iter().position(|one| one.which == which);
+        let position = kept.iter().position(|snapshot| snapshot.which == which);
         position.map_or_else(Assembly::default, |position| kept.swap_remove(position).assembly)
     }
 
@@ -62,7 +62,7 @@ impl PartialSnapshots {
         }
         assembly.resume();
         let mut kept = self.recent(now);
-        kept.retain(|one| one.which != which);
+        kept.retain(|snapshot| snapshot.which != which);
         if kept.len() >= KEPT_MAX {
             kept.remove(0);
         }
@@ -76,7 +76,7 @@ impl PartialSnapshots {
 
     fn recent(&self, now: Instant) -> MutexGuard<'_, Vec<PartialSnapshot>> {
         let mut kept = lock(&self.0);
-        kept.retain(|one| now.saturating_duration_since(one.since) < KEPT_FOR);
+        kept.retain(|snapshot| now.saturating_duration_since(snapshot.since) < KEPT_FOR);
         kept
     }
 }

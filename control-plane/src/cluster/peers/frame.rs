@@ -104,8 +104,8 @@ mod tests {
         ) {
             let sent: Vec<Vec<u8>> = lens.iter().map(|len| vec![7; *len]).collect();
             let mut bytes = Vec::new();
-            for one in &sent {
-                append_bytes(one, &mut bytes).unwrap();
+            for payload in &sent {
+                append_bytes(payload, &mut bytes).unwrap();
             }
             let (mut frames, mut found) = (Frames::new(MOST), Vec::new());
             for piece in bytes.chunks(cut) {

@@ -18,7 +18,7 @@ pub(super) struct Changes {
 /// Compares the current links with the member list.
 pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u64) -> Changes {
     let stays = |member: u64, address: &str| {
-        member != own && listed.get(&member).is_some_and(|one| one.address == address)
+        member != own && listed.get(&member).is_some_and(|member| member.address == address)
     };
     let hang_up = dialled
         .iter()
@@ -26,8 +26,8 @@ pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u6
         .map(|(member, _)| *member);
     let dial = listed
         .values()
-        .filter(|one| one.id != own && dialled.get(&one.id) != Some(&one.address))
-        .map(|one| (one.id, one.address.clone()));
+        .filter(|member| member.id != own && dialled.get(&member.id) != Some(&member.address))
+        .map(|member| (member.id, member.address.clone()));
     Changes { hang_up: hang_up.collect(), dial: dial.collect() }
 }
 

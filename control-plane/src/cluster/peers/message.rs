@@ -76,14 +76,14 @@ mod tests {
     fn messages_round_trip() {
         let sent = [message(1, 0), message(2, 3000), message(3, ENTRY_BYTES_MAX)];
         let mut bytes = Vec::new();
-        for one in &sent {
-            append(one, &mut bytes).unwrap();
+        for message in &sent {
+            append(message, &mut bytes).unwrap();
         }
         bytes.push(9);
         let mut decoder = Decoder::default();
         decoder.push(&bytes);
-        for one in sent {
-            assert_eq!(decoder.next().unwrap(), Some(one));
+        for message in sent {
+            assert_eq!(decoder.next().unwrap(), Some(message));
         }
         assert_eq!(decoder.next().unwrap(), None);
         assert_eq!(decoder.into_rest(), [9][..]);

@@ -148,12 +148,12 @@ fn list(halves: &[(u64, &Half)]) -> Arc<Members> {
 /// Starts servers 1 and 2, each with both in its member list.
 async fn two(router: Router) -> (Half, Half) {
     let pki = pki();
-    let one = Half::start(1, &pki, router.clone()).await;
-    let two = Half::start(2, &pki, router).await;
-    let both = list(&[(1, &one), (2, &two)]);
-    one.listed.send_replace(both.clone());
-    two.listed.send_replace(both);
-    (one, two)
+    let first = Half::start(1, &pki, router.clone()).await;
+    let second = Half::start(2, &pki, router).await;
+    let both = list(&[(1, &first), (2, &second)]);
+    first.listed.send_replace(both.clone());
+    second.listed.send_replace(both);
+    (first, second)
 }
 
 fn append(to: u64, index: u64) -> Message {
@@ -171,73 +171,73 @@ async fn until_received(from: &Half, to: &Half, index: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_arrive_in_order_and_a_broken_connection_heals() {
-    let (one, two) = two(Router::new()).await;
-    until_received(&one, &two, 1).await;
-    let before = two.received().len();
-    one.peers.send((100..200).map(|index| append(2, index)).collect());
-    until("all of them", || two.received().ends_with(&[198, 199])).await;
-    let received: Vec<u64> = two.received()[before..].to_vec();
+    let (first, second) = two(Router::new()).await;
+    until_received(&first, &second, 1).await;
+    let before = second.received().len();
+    first.peers.send((100..200).map(|index| append(2, index)).collect());
+    until("all of them", || second.received().ends_with(&[198, 199])).await;
+    let received: Vec<u64> = second.received()[before..].to_vec();
     let received: Vec<u64> = received.into_iter().filter(|index| *index >= 100).collect();
     assert_eq!(received, (100..200).collect::<Vec<_>>());
 
-    let lost = one.fake.unreachable.load(Ordering::SeqCst);
-    two.gate.cut();
-    until("a report", || one.fake.unreachable.load(Ordering::SeqCst) > lost).await;
-    until_received(&one, &two, 300).await;
-    one.end().await;
-    two.end().await;
+    let lost = first.fake.unreachable.load(Ordering::SeqCst);
+    second.gate.cut();
+    until("a report", || first.fake.unreachable.load(Ordering::SeqCst) > lost).await;
+    until_received(&first, &second, 300).await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_half_open_connection_is_detected() {
-    let (one, two) = two(Router::new()).await;
-    until_received(&one, &two, 1).await;
-    let lost = one.fake.unreachable.load(Ordering::SeqCst);
-    two.gate.freeze(true);
+    let (first, second) = two(Router::new()).await;
+    until_received(&first, &second, 1).await;
+    let lost = first.fake.unreachable.load(Ordering::SeqCst);
+    second.gate.freeze(true);
     let begun = tokio::time::Instant::now();
-    until("a report", || one.fake.unreachable.load(Ordering::SeqCst) > lost).await;
+    until("a report", || first.fake.unreachable.load(Ordering::SeqCst) > lost).await;
     assert!(begun.elapsed() < Duration::from_secs(5));
-    two.gate.freeze(false);
-    until_received(&one, &two, 2).await;
-    one.end().await;
-    two.end().await;
+    second.gate.freeze(false);
+    until_received(&first, &second, 2).await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_moved_is_found_and_one_that_vanished_is_left() {
-    let (one, two) = two(Router::new()).await;
-    until_received(&one, &two, 1).await;
-    let elsewhere = Gate::before(two.gate.target()).await;
-    two.gate.shut();
-    let moved: Members = [member(1, one.gate.address), member(2, elsewhere.address)].into();
-    one.listed.send_replace(Arc::new(moved));
-    until_received(&one, &two, 2).await;
-    one.listed.send_replace(list(&[(1, &one)]));
-    until("the end of the link", || lock(&one.peers.0.links).is_empty()).await;
+    let (first, second) = two(Router::new()).await;
+    until_received(&first, &second, 1).await;
+    let elsewhere = Gate::before(second.gate.target()).await;
+    second.gate.shut();
+    let moved: Members = [member(1, first.gate.address), member(2, elsewhere.address)].into();
+    first.listed.send_replace(Arc::new(moved));
+    until_received(&first, &second, 2).await;
+    first.listed.send_replace(list(&[(1, &first)]));
+    until("the end of the link", || lock(&first.peers.0.links).is_empty()).await;
     let announced = announcement(7, &StateAt::default());
-    one.peers.send(vec![announced]);
-    until("word of a snapshot for nobody", || *lock(&one.fake.reported) == [(2, false)]).await;
-    one.end().await;
-    two.end().await;
+    first.peers.send(vec![announced]);
+    until("word of a snapshot for nobody", || *lock(&first.fake.reported) == [(2, false)]).await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_server_is_turned_away_and_a_new_one_let_in() {
-    let (one, two) = two(Router::new()).await;
-    lock(&two.fake.status).leader = Some(2);
-    until_received(&one, &two, 1).await;
-    two.listed.send_replace(list(&[(2, &two)]));
-    let lost = one.fake.unreachable.load(Ordering::SeqCst);
-    until("two refusals", || one.fake.unreachable.load(Ordering::SeqCst) >= lost + 2).await;
-    let before = two.received().len();
-    one.peers.send(vec![append(2, 2)]);
-    let forwarded = one.peers.forward(2, request("/")).await.unwrap();
+    let (first, second) = two(Router::new()).await;
+    lock(&second.fake.status).leader = Some(2);
+    until_received(&first, &second, 1).await;
+    second.listed.send_replace(list(&[(2, &second)]));
+    let lost = first.fake.unreachable.load(Ordering::SeqCst);
+    until("two refusals", || first.fake.unreachable.load(Ordering::SeqCst) >= lost + 2).await;
+    let before = second.received().len();
+    first.peers.send(vec![append(2, 2)]);
+    let forwarded = first.peers.forward(2, request("/")).await.unwrap();
     assert!(forwarded.headers().contains_key("skiff-not-leader"));
-    assert_eq!(two.received().len(), before, "nothing of it is heard");
-    two.listed.send_replace(list(&[(1, &one), (2, &two)]));
-    until_received(&one, &two, 3).await;
-    one.end().await;
-    two.end().await;
+    assert_eq!(second.received().len(), before, "nothing of it is heard");
+    second.listed.send_replace(list(&[(1, &first), (2, &second)]));
+    until_received(&first, &second, 3).await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,51 +306,51 @@ fn announcement(index: u64, of: &StateAt) -> Message {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_goes_on_where_its_stream_broke() {
-    let (one, two) = two(Router::new()).await;
+    let (first, second) = two(Router::new()).await;
     let sent = state(3000, 4000);
     let bytes: u64 = sent.frames().map(|frame| frame.len() as u64).sum();
-    lock(&one.fake.kept).insert(7, sent.clone());
-    until_received(&one, &two, 1).await;
-    let before = two.gate.passed();
-    two.gate.cut_after(bytes * 2 / 3);
-    one.peers.send(vec![announcement(7, &sent)]);
-    until("word of the snapshot", || !lock(&one.fake.reported).is_empty()).await;
-    assert_eq!(*lock(&one.fake.reported), [(2, true)]);
-    let passed = two.gate.passed() - before;
-    assert!(two.gate.cuts() > 0, "the stream was broken");
+    lock(&first.fake.kept).insert(7, sent.clone());
+    until_received(&first, &second, 1).await;
+    let before = second.gate.passed();
+    second.gate.cut_after(bytes * 2 / 3);
+    first.peers.send(vec![announcement(7, &sent)]);
+    until("word of the snapshot", || !lock(&first.fake.reported).is_empty()).await;
+    assert_eq!(*lock(&first.fake.reported), [(2, true)]);
+    let passed = second.gate.passed() - before;
+    assert!(second.gate.cuts() > 0, "the stream was broken");
     assert!(
         passed < bytes * 3 / 2,
         "{passed} bytes passed for a snapshot of {bytes}: it went on, and did not begin again"
     );
-    let installed = lock(&two.fake.installed).pop().unwrap();
+    let installed = lock(&second.fake.installed).pop().unwrap();
     assert_eq!(installed.mark, sent.mark);
     assert!(installed.state.objects().eq(sent.state.objects()));
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_snapshot_transfer_reports_a_result() {
-    let (one, two) = two(Router::new()).await;
+    let (first, second) = two(Router::new()).await;
     let small = state(1, 1);
     let word = |expected| {
-        let fake = one.fake.clone();
+        let fake = first.fake.clone();
         async move {
             until("word of it", || !lock(&fake.reported).is_empty()).await;
             assert_eq!(std::mem::take(&mut *lock(&fake.reported)), [(2, expected)]);
         }
     };
-    one.peers.send(vec![announcement(7, &small)]);
+    first.peers.send(vec![announcement(7, &small)]);
     word(false).await;
-    lock(&one.fake.kept).insert(7, small.clone());
-    one.peers.send(vec![announcement(7, &small)]);
+    lock(&first.fake.kept).insert(7, small.clone());
+    first.peers.send(vec![announcement(7, &small)]);
     word(true).await;
-    lock(&two.fake.status).applied = 7;
-    one.peers.send(vec![announcement(7, &small)]);
+    lock(&second.fake.status).applied = 7;
+    first.peers.send(vec![announcement(7, &small)]);
     word(true).await;
-    assert_eq!(lock(&two.fake.installed).len(), 1, "what is there is not sent");
-    one.end().await;
-    two.end().await;
+    assert_eq!(lock(&second.fake.installed).len(), 1, "what is there is not sent");
+    first.end().await;
+    second.end().await;
 }
 
 fn request(path: &str) -> Request<Bytes> {
@@ -381,23 +381,23 @@ async fn a_forwarded_request_is_answered_or_surely_not_sent_or_lost() {
             }),
         )
         .route("/", get(|| async {}));
-    let (one, two) = two(router).await;
-    until_received(&one, &two, 1).await;
+    let (first, second) = two(router).await;
+    until_received(&first, &second, 1).await;
     for (path, expected) in [("/echo?a=b", "eve true body"), ("/raft/messages", "a client's")] {
-        let response = one.peers.forward(2, request(path)).await.unwrap();
+        let response = first.peers.forward(2, request(path)).await.unwrap();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert_eq!(body, expected, "{path}");
     }
-    let unknown = one.peers.forward(9, request("/echo")).await;
+    let unknown = first.peers.forward(9, request("/echo")).await;
     assert!(matches!(unknown, Err(ForwardError::Unreachable { member: 9, .. })));
     let cut = async {
         arrived.notified().await;
-        two.gate.shut();
+        second.gate.shut();
     };
-    let (lost, ()) = tokio::join!(one.peers.forward(2, request("/never")), cut);
+    let (lost, ()) = tokio::join!(first.peers.forward(2, request("/never")), cut);
     assert!(matches!(lost, Err(ForwardError::Lost { member: 2, .. })));
-    let unsent = one.peers.forward(2, request("/echo")).await;
+    let unsent = first.peers.forward(2, request("/echo")).await;
     assert!(matches!(unsent, Err(ForwardError::Unreachable { member: 2, .. })), "{unsent:?}");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }

@@ -124,7 +124,7 @@ async fn the_ca_is_rotated_and_nobody_is_locked_out_without_warning() {
     assert_eq!((node.authorities(), &node.joined["instance"]), (2, &instance));
     assert_eq!(a.ca(), first, "the servers still show the old one");
     a.rotate(&before, finish(false)).await.unwrap();
-    until(|| [&a, &b, &c].iter().all(|one| one.step() == 3)).await;
+    until(|| [&a, &b, &c].iter().all(|running| running.step() == 3)).await;
 
     assert!(a.ca() != first && a.ca() == b.ca() && b.ca() == c.ca());
     assert_eq!(a.ask("admin", CA, None).await.unwrap()["stage"], "settled");
@@ -133,8 +133,8 @@ async fn the_ca_is_rotated_and_nobody_is_locked_out_without_warning() {
     node.renew(&c).await.unwrap();
     assert_eq!(node.authorities(), 1);
     let d = late(&a).await;
-    for one in [a, b, c, d] {
-        one.server.stop().await;
+    for running in [a, b, c, d] {
+        running.server.stop().await;
     }
 }
 

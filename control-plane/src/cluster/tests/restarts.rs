@@ -69,8 +69,8 @@ async fn a_copy_of_a_running_server_is_refused_at_its_start_and_by_the_others() 
         "founders": [1], "others": []});
     let path = skiff_api::protocol::SERVER_LOCATE;
     refused(a.ask("server", path, Some(moved)).await, 409, &words);
-    for one in [a, b, c] {
-        one.server.stop().await;
+    for running in [a, b, c] {
+        running.server.stop().await;
     }
 }
 
@@ -81,14 +81,14 @@ async fn the_tokens_of_a_removed_server_are_revoked() {
     let path = skiff_api::protocol::CLUSTER_REMOVE;
     a.ask("admin", path, Some(gone)).await.unwrap();
     for usage in [Usage::Agent, Usage::Server] {
-        let is_stored = |one: &Running| {
-            let key = Token::parse(&one.token(usage)).unwrap().key();
+        let is_stored = |running: &Running| {
+            let key = Token::parse(&running.token(usage)).unwrap().key();
             a.store().state().get(&key).is_some()
         };
         assert_eq!([&a, &b, &c].map(is_stored), [true, true, false]);
     }
-    for one in [a, b, c] {
-        one.server.stop().await;
+    for running in [a, b, c] {
+        running.server.stop().await;
     }
 }
 
@@ -112,7 +112,7 @@ async fn a_follower_that_starts_from_an_old_copy_catches_up_under_the_same_leade
     newer.stop().await;
     let older = Server::start(config(snapshot.path(), "c")).await.unwrap();
     until(|| older.store().state().get(&key).is_some()).await;
-    for one in [a.server, b.server, older] {
-        one.stop().await;
+    for server in [a.server, b.server, older] {
+        server.stop().await;
     }
 }

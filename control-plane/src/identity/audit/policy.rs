@@ -105,27 +105,27 @@ impl Rule {
             }
             None => {
                 self.urls.is_empty()
-                    && any(&self.namespaces, |one| one == namespace)
+                    && any(&self.namespaces, |listed| listed == namespace)
                     && any(&self.resources, |some| some.include(action))
             }
         };
         is_about
-            && any(&self.users, |one| *one == *user.user)
-            && any(&self.user_groups, |one| user.groups.contains(one))
-            && any(&self.verbs, |one| one == action.verb)
+            && any(&self.users, |listed| *listed == *user.user)
+            && any(&self.user_groups, |group| user.groups.contains(group))
+            && any(&self.verbs, |verb| verb == action.verb)
     }
 }
 
 impl Resources {
     fn include(&self, action: &Action<'_>) -> bool {
         let is = |word: &str, wanted| word == "*" || word == wanted;
-        let is_resource = |one: &String| {
-            let (resource, part) = one.split_once('/').unwrap_or((one, ""));
-            one == "*" || (is(resource, action.resource) && is(part, action.subresource))
+        let is_resource = |listed: &String| {
+            let (resource, part) = listed.split_once('/').unwrap_or((listed, ""));
+            listed == "*" || (is(resource, action.resource) && is(part, action.subresource))
         };
         is(&self.group, action.group)
             && any(&self.resources, is_resource)
-            && any(&self.resource_names, |one| action.name == Some(one))
+            && any(&self.resource_names, |name| action.name == Some(name))
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) fn read(record: &Object) -> Credential {
 pub(crate) fn sweep(state: &State, trusted: &[String], now: Millis) -> Vec<Write> {
     let records = state
         .list(Kind::ConfigMap, Some(NAMESPACE))
-        .filter(|one| one.key().name.starts_with(PREFIX));
+        .filter(|config_map| config_map.key().name.starts_with(PREFIX));
     let is_over = |record: &&Object| {
         let value = record.parse::<ConfigMap>();
         read(record).has_expired(now)

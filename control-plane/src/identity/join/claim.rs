@@ -81,7 +81,7 @@ fn join(
     let keys = found.node().map_or(&[][..], |node| &node.public_keys);
     let mut draft = Draft::of(found);
     draft.annotate(CERTIFIED_BY, Some(certified_by));
-    if keys.iter().any(|one| **one == *text) {
+    if keys.iter().any(|key| **key == *text) {
         return Ok(draft.write());
     }
     if keys.is_empty() && !credentials::has_agent(found) {
@@ -144,15 +144,15 @@ mod tests {
 
     #[test]
     fn a_name_belongs_to_the_key_that_joined_first() {
-        let [one, two] = [b"1", b"2"].map(|key| KeyHash::of(key));
-        let ours = json!({PUBLIC_KEY: one.to_string()});
+        let [first, two] = [b"1", b"2"].map(|key| KeyHash::of(key));
+        let ours = json!({PUBLIC_KEY: first.to_string()});
         // Columns: case name, annotations of the Node `n1`, key that joins as `n1`, key that owns the name afterwards
         // (or the error).
         let cases = [
-            ("its own key again", ours.clone(), &one, Ok(&one)),
+            ("its own key again", ours.clone(), &first, Ok(&first)),
             ("another key", ours, &two, Err("skiff node remove n1 --yes")),
             ("made by hand", json!({"team": "blue"}), &two, Ok(&two)),
-            ("an agent's of before", json!({AGENT_ID: "x"}), &one, Err("has a different key")),
+            ("an agent's of before", json!({AGENT_ID: "x"}), &first, Err("has a different key")),
         ];
         let mut stamper = Stamper::new(Millis(0), 1);
         for (name, annotations, key, expected) in cases {

@@ -83,15 +83,15 @@ fn a_lost_ca_is_not_replaced_and_a_start_that_was_killed_is_repeated() {
 
 #[test]
 fn a_key_without_its_certificate_is_replaced() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let first = Pki::open(one.path(), &names("one")).unwrap();
-    Pki::open(two.path(), &names("one")).unwrap();
-    let other = file(&two, "server.key");
+    let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let first = Pki::open(dir.path(), &names("one")).unwrap();
+    Pki::open(other_dir.path(), &names("one")).unwrap();
+    let other = file(&other_dir, "server.key");
     // Simulate a server that was killed while renewing its key and certificate, so that they do not match.
-    std::fs::write(one.path().join("pki/server.key"), &other).unwrap();
-    let again = Pki::open(one.path(), &names("one")).unwrap();
+    std::fs::write(dir.path().join("pki/server.key"), &other).unwrap();
+    let again = Pki::open(dir.path(), &names("one")).unwrap();
     assert_eq!(again.ca_hash(), first.ca_hash());
-    assert_ne!(file(&one, "server.key"), other);
+    assert_ne!(file(&dir, "server.key"), other);
 }
 
 #[test]
@@ -137,12 +137,12 @@ fn a_certificate_is_renewed_while_it_is_in_use() {
 
 #[test]
 fn a_joining_server_takes_the_ca_and_no_second_one() {
-    let [one, two, three] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let founder = Pki::open(one.path(), &names("one")).unwrap();
-    let adopt = |pki: &Pki| Pki::adopt_ca(two.path(), &pki.ca_pem(), &pki.ca_key_pem());
+    let [first, second, three] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let founder = Pki::open(first.path(), &names("one")).unwrap();
+    let adopt = |pki: &Pki| Pki::adopt_ca(second.path(), &pki.ca_pem(), &pki.ca_key_pem());
     adopt(&founder).unwrap();
     adopt(&founder).unwrap();
-    let joined = Pki::open(two.path(), &names("two")).unwrap();
+    let joined = Pki::open(second.path(), &names("two")).unwrap();
     assert_eq!(joined.ca_hash(), founder.ca_hash());
     let other = Pki::open(three.path(), &names("three")).unwrap();
     let refused = adopt(&other).unwrap_err().to_string();

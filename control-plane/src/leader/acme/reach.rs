@@ -68,8 +68,8 @@ async fn shares_dns(directory: &str) -> bool {
 
 fn own_addresses(lacking: &NeededCertificate) -> BTreeSet<IpAddr> {
     let status = IngressStatus::deserialize(lacking.ingress.status()).unwrap_or_default();
-    let listed = status.load_balancer.and_then(|one| one.ingress);
-    listed.into_iter().flatten().filter_map(|one| one.ip?.parse().ok()).collect()
+    let listed = status.load_balancer.and_then(|status| status.ingress);
+    listed.into_iter().flatten().filter_map(|ingress| ingress.ip?.parse().ok()).collect()
 }
 
 /// The worst result of a certificate's names.
@@ -82,7 +82,7 @@ pub(super) async fn check(
     let mut worst = Reach::Here;
     for host in &lacking.hosts {
         let addresses = resolve(host).await;
-        let reach = match addresses.iter().find(|one| !own.contains(one)) {
+        let reach = match addresses.iter().find(|address| !own.contains(address)) {
             None if !addresses.is_empty() => Reach::Here,
             None if shares_dns(&settings.directory).await => Reach::Nowhere(host.clone()),
             None => Reach::Unknown,

@@ -63,7 +63,9 @@ impl RenewalChecks {
 async fn check(store: &Store, stored: &StoredCertificate) -> Result<Duration, OrderError> {
     let settings = Settings::read(&store.state())?;
     let certificate = Certificate::of(stored);
-    let Some((Some(id), certificate)) = certificate.map(|one| (one.id.clone(), one)) else {
+    let Some((Some(id), certificate)) =
+        certificate.map(|certificate| (certificate.id.clone(), certificate))
+    else {
         return Ok(DAY);
     };
     // A renewal information request is unsigned, but `instant-acme` needs an account to send it. Use a throwaway key.

@@ -73,7 +73,7 @@ fn check(
     if !status.is_success() {
         let problem = serde_json::from_slice::<Problem>(response.body()).ok();
         let problem = problem.filter(|problem| problem.r#type.is_some());
-        let detail = problem.as_ref().map(|one| format!(": {}", describe(one)));
+        let detail = problem.as_ref().map(|problem| format!(": {}", describe(problem)));
         let why = format!("{url} returned {status}{}", detail.unwrap_or_default());
         let is_rate_limit = status == StatusCode::TOO_MANY_REQUESTS;
         if is_rate_limit || status.is_server_error() {

@@ -84,10 +84,10 @@ impl Loops {
             let is_handled = |pod: &Object| {
                 expected.contains(&Some(pod.key().clone())) || pod.to_value()["status"].is_object()
             };
-            if panics.iter().map(|one| &one.key).eq(expected)
+            if panics.iter().map(|panic| &panic.key).eq(expected)
                 && self.inputs.store.state().list(Kind::Pod, None).all(is_handled)
             {
-                return assert!(panics.iter().all(|one| one.message == "planted"));
+                return assert!(panics.iter().all(|panic| panic.message == "planted"));
             }
             assert!(began.elapsed().as_secs() < 50, "{expected:?}: {panics:?}");
             sleep(Duration::from_millis(10)).await;
@@ -163,7 +163,7 @@ async fn a_loop_restarts_alone_and_with_back_off_until_it_works() {
     }
     for (seconds, counts) in [(1, vec![3]), (9, vec![5]), (60, vec![])] {
         sleep(Duration::from_secs(seconds)).await;
-        assert_eq!(panics.list().iter().map(|one| one.count).collect::<Vec<_>>(), counts);
+        assert_eq!(panics.list().iter().map(|panicked| panicked.count).collect::<Vec<_>>(), counts);
     }
     assert_eq!(STARTS.each_ref().map(|starts| starts.load(Ordering::Relaxed)), [1, 6]);
 }

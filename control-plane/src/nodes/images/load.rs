@@ -331,13 +331,13 @@ mod tests {
             ("broken off", &["a", "!", "c"], "a", false),
         ];
         for (name, pieces, text, is_whole) in cases {
-            let (first, one) = mpsc::channel(PIECES);
-            let (second, two) = mpsc::channel(PIECES);
+            let (first, at_first) = mpsc::channel(PIECES);
+            let (second, at_second) = mpsc::channel(PIECES);
             // This channel is never read, so the relay drops this node.
             let (stuck, _held) = mpsc::channel(1);
             let passed = relay(archive(pieces), vec![first, second, stuck]).await;
             assert_eq!(passed.is_ok(), is_whole, "{name}");
-            for node in [one, two] {
+            for node in [at_first, at_second] {
                 assert_eq!(received(node).await, (text.to_owned(), is_whole), "{name}");
             }
         }

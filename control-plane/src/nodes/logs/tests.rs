@@ -81,6 +81,6 @@ fn a_node_supplies_logs_only_of_pods_that_were_its_own() {
         let (receipt, runs) = (receipt.to_owned(), runs.to_vec());
         let found = search.verified(node, vec![KeptPod { receipt, runs }]);
         assert_eq!(found.len(), expected, "{case}");
-        assert!(found.iter().all(|one| one.runs.len() == 1), "{case}");
+        assert!(found.iter().all(|pod| pod.runs.len() == 1), "{case}");
     }
 }

@@ -194,10 +194,12 @@ impl Segments {
     /// Closes the active segment if it is full or old, or has been deleted or truncated.
     fn close_if_due(&mut self) {
         let (bytes_max, age_max) = (self.segment_bytes(), self.limits.age / SEGMENTS_MIN);
-        self.active.take_if(|one| {
-            let is_intact =
-                one.file.metadata().is_ok_and(|file| file.nlink() > 0 && file.len() == one.bytes);
-            !is_intact || one.bytes >= bytes_max || one.created.elapsed() >= age_max
+        self.active.take_if(|segment| {
+            let is_intact = segment
+                .file
+                .metadata()
+                .is_ok_and(|file| file.nlink() > 0 && file.len() == segment.bytes);
+            !is_intact || segment.bytes >= bytes_max || segment.created.elapsed() >= age_max
         });
     }
 

@@ -88,8 +88,8 @@ impl Applier {
             decided.extend(more);
         }
         let mut entries = Vec::with_capacity(decided.len());
-        for one in decided {
-            match one {
+        for item in decided {
+            match item {
                 ApplyItem::Entry(entry) => entries.push(entry),
                 ApplyItem::Snapshot(snapshot) => {
                     self.apply(std::mem::take(&mut entries))?;

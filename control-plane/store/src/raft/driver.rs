@@ -185,14 +185,14 @@ impl Running {
             self.drain_ready();
         }
         let node = &mut self.driver.node;
-        input.reports.into_iter().for_each(|one| node.report(one));
+        input.reports.into_iter().for_each(|report| node.report(report));
         for TransferRequest { to, reply } in input.transfers {
             // The requester may no longer be waiting.
             drop(reply.send(node.transfer(to)));
         }
         self.reads.add(input.reads, now);
         self.waiting.extend(input.proposals);
-        input.changes.into_iter().for_each(|one| self.change(one));
+        input.changes.into_iter().for_each(|request| self.change(request));
     }
 
     fn change(&mut self, request: ChangeRequest) {
@@ -281,8 +281,8 @@ impl Running {
         let fitting = self
             .waiting
             .iter()
-            .take_while(|one| {
-                unwritten += one.bytes.len() as u64;
+            .take_while(|proposal| {
+                unwritten += proposal.bytes.len() as u64;
                 // Count each byte twice: a frame that does not fit wastes up to its own size at the end of a segment.
                 2 * unwritten + LOG_RESERVE_BYTES <= space.bytes
             })
@@ -310,7 +310,7 @@ impl Running {
         let mut status = shared.status_mut();
         self.driver.node.fill_status(&mut status);
         status.disk_full = self.driver.view.space().no_space;
-        let sending = status.followers.iter().any(|one| one.in_snapshot);
+        let sending = status.followers.iter().any(|follower| follower.in_snapshot);
         drop(status);
         if !sending {
             shared.release_retained();

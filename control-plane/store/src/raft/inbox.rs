@@ -44,7 +44,7 @@ impl Proposal {
 
     /// Replies to several proposers with the same error.
     pub(crate) fn fail_all(proposals: impl IntoIterator<Item = Self>, why: &ProposeError) {
-        proposals.into_iter().for_each(|one| one.fail(why.clone()));
+        proposals.into_iter().for_each(|proposal| proposal.fail(why.clone()));
     }
 }
 

@@ -323,7 +323,7 @@ impl Node {
             active: self.is_active(*id, progress),
             in_snapshot: progress.state == raft::ProgressState::Snapshot,
         }));
-        status.followers.sort_unstable_by_key(|one| one.member);
+        status.followers.sort_unstable_by_key(|follower| follower.member);
     }
 
     pub(super) fn fill_members(&self, status: &mut RaftStatus) {

@@ -7,7 +7,7 @@ pub(crate) const PACK_OVERHEAD: usize = 4;
 
 /// Encodes the commands of `proposals` as the data of one entry.
 pub(super) fn pack(proposals: &[Proposal]) -> Vec<u8> {
-    let len = proposals.iter().map(|one| PACK_OVERHEAD + one.bytes.len()).sum();
+    let len = proposals.iter().map(|proposal| PACK_OVERHEAD + proposal.bytes.len()).sum();
     let mut data = Vec::with_capacity(len);
     for proposal in proposals {
         let len = u32::try_from(proposal.bytes.len()).unwrap_or(u32::MAX);

@@ -236,7 +236,7 @@ fn nothing_is_written_that_an_older_server_could_not_read() {
         assert!(store.state().get(&key("a")).is_none(), "not even in part");
         store.propose(servers(&store, &[2, 2, 2])).await.unwrap();
         let outcomes = store.propose(service("a")).await.unwrap();
-        assert!(outcomes.iter().all(|one| matches!(one, Outcome::Done(_))));
+        assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
     });
 }
 

@@ -47,7 +47,7 @@ fn is_set(schema: &Value, mark: &str) -> bool {
 /// The schema of the field `name`, from `properties` or else `additionalProperties`.
 fn field_schema<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     let own = schema.get("properties").and_then(|all| all.get(name));
-    own.or_else(|| schema.get("additionalProperties").filter(|one| one.is_object()))
+    own.or_else(|| schema.get("additionalProperties").filter(|property| property.is_object()))
 }
 
 fn prune(

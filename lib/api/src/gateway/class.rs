@@ -85,9 +85,9 @@ pub fn elsewhere<'a>(named: Option<&'a str>, classes: &'a [Class<'a>]) -> Option
 #[must_use]
 pub fn default_class<'a>(classes: &'a [Class<'a>]) -> Option<&'a Class<'a>> {
     let marked = classes.iter().filter(|class| class.is_default);
-    marked.max_by(|one, other| {
-        let by_time = one.created.cmp(other.created);
-        by_time.then_with(|| other.name.cmp(one.name))
+    marked.max_by(|class, other| {
+        let by_time = class.created.cmp(other.created);
+        by_time.then_with(|| other.name.cmp(class.name))
     })
 }
 

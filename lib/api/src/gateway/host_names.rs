@@ -64,10 +64,11 @@ impl Owners {
     #[must_use]
     pub fn read<'a>(namespaces: impl IntoIterator<Item = &'a ObjectMeta>) -> Self {
         let mut namespaces: Vec<_> = namespaces.into_iter().collect();
-        namespaces.sort_by_key(|one| (&one.creation_timestamp, &one.name));
-        let existing: BTreeSet<_> = namespaces.iter().filter_map(|one| one.name.as_ref()).collect();
+        namespaces.sort_by_key(|metadata| (&metadata.creation_timestamp, &metadata.name));
+        let existing: BTreeSet<_> =
+            namespaces.iter().filter_map(|metadata| metadata.name.as_ref()).collect();
         let mut all = Record::new();
-        for (host, ownership) in namespaces.iter().flat_map(|one| record(one)) {
+        for (host, ownership) in namespaces.iter().flat_map(|metadata| record(metadata)) {
             if existing.contains(&ownership.owner) {
                 all.entry(host).or_insert(ownership);
             }
@@ -84,13 +85,15 @@ impl Owners {
     /// Whether a namespace owns a name.
     #[must_use]
     pub fn is_owner(&self, host: &str, namespace: &str) -> bool {
-        self.0.get(host).is_some_and(|one| one.owner == namespace)
+        self.0.get(host).is_some_and(|ownership| ownership.owner == namespace)
     }
 
     /// Whether a namespace may use a name. Any may use one without an owner.
     #[must_use]
     pub fn allows(&self, host: &str, namespace: &str) -> bool {
-        let has_right = |one: &Ownership| one.owner == namespace || one.guests.contains(namespace);
+        let has_right = |ownership: &Ownership| {
+            ownership.owner == namespace || ownership.guests.contains(namespace)
+        };
         self.0.get(host).is_none_or(has_right)
     }
 
@@ -134,7 +137,7 @@ impl Owners {
         let mut with_certificate = BTreeSet::new();
         for ingress in &ingresses {
             let is_own = |host: &str| self.is_owner(host, namespace(ingress));
-            owned.extend(routes(ingress).filter(|one| is_own(&one.host)));
+            owned.extend(routes(ingress).filter(|route| is_own(&route.host)));
             with_certificate.extend(certified(ingress).filter(|host| is_own(host)).cloned());
         }
         ingresses.retain_mut(|ingress| {
@@ -274,7 +277,7 @@ mod tests {
     }
 
     fn shown(ingress: &Ingress) -> String {
-        let urls = routes(ingress).map(|one| format!(" {}{}", one.host, one.path));
+        let urls = routes(ingress).map(|route| format!(" {}{}", route.host, route.path));
         format!("{}{}", namespace(ingress), urls.into_iter().collect::<String>())
     }
 
@@ -301,7 +304,7 @@ mod tests {
         ];
         for (name, old, new, expected) in cases {
             let owners = Owners::read(&[holder("new", 2021, &new), holder("old", 2020, &old)]);
-            let found = owners.all().get("a").map(|one| one.owner.as_str());
+            let found = owners.all().get("a").map(|ownership| ownership.owner.as_str());
             assert_eq!(found, expected, "{name}");
         }
     }

@@ -205,8 +205,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_list_is_read_in_pieces(one in any_value(), other in any_value()) {
-            let value = Value::from(vec![one, other]);
+        fn any_list_is_read_in_pieces(first in any_value(), other in any_value()) {
+            let value = Value::from(vec![first, other]);
             for text in [to_yaml(&value), value.to_string()] {
                 prop_assert_eq!(parse(text.as_bytes(), 1), parse_whole(text.as_bytes()), "{}", text);
             }

@@ -197,7 +197,10 @@ mod tests {
             let definition = json!({"spec": {"versions": [{"schema": schema}]}});
             let found = Kind::CustomResourceDefinition.schema().defects(&definition);
             assert_eq!(found.len(), expected.iter().count(), "{found:?}");
-            assert!(found.iter().all(|one| one.message.ends_with(expected.unwrap())), "{found:?}");
+            assert!(
+                found.iter().all(|defect| defect.message.ends_with(expected.unwrap())),
+                "{found:?}"
+            );
         }
     }
 }

@@ -92,7 +92,7 @@ impl Types {
             let node = self.id(property);
             fields.push(Field {
                 default,
-                is_required: texts(schema, "/required").any(|one| one == name),
+                is_required: texts(schema, "/required").any(|text| text == name),
                 ..field(name.clone().into(), node)
             });
         }
@@ -103,7 +103,7 @@ impl Types {
             let found = index.ok().and_then(|index| TYPES.get(index));
             fields
                 .extend(found.map(|(_, id)| field("metadata".into(), Id(id.0 | BUILT_IN_OFFSET))));
-            fields.sort_by(|one, other| one.name.cmp(&other.name));
+            fields.sort_by(|field, other| field.name.cmp(&other.name));
         }
         Node::Object(Object { name: "".into(), fields: List::Owned(fields), is_atomic })
     }

@@ -30,7 +30,9 @@ impl Extra {
 fn last_exit(pod: &Value) -> Option<Millis> {
     let exits = |list| {
         let statuses = items(field(pod, "status", list));
-        statuses.flat_map(|one| ["state", "lastState"].map(|state| field(one, state, "terminated")))
+        statuses.flat_map(|status| {
+            ["state", "lastState"].map(|state| field(status, state, "terminated"))
+        })
     };
     let of_init = exits("initContainerStatuses").filter(|exit| exit["reason"] != "Completed");
     of_init.chain(exits("containerStatuses")).filter_map(|exit| time(&exit["finishedAt"])).max()

@@ -46,7 +46,7 @@ pub fn awaits_restore(pod: &Value, volume: &Value) -> bool {
     let lists = ["/status/initContainerStatuses", "/status/containerStatuses"];
     let mut containers = lists.into_iter().flat_map(|list| items(pod, list));
     // A running container may still have a directory that was moved, or whose disk was unmounted.
-    let is_running = containers.any(|one| !at(one, "/state/running").is_null());
+    let is_running = containers.any(|container| !at(container, "/state/running").is_null());
     Hold::of(volume) == Some(Hold::Superseded) || (is_missing(volume) && !is_running)
 }
 

@@ -87,9 +87,9 @@ mod tests {
             ("a writer that returns", "aabbaa", "aabb", [true, false]),
             ("a copy older than the list", "aaa", long, [false, true]),
         ];
-        for (name, one, other, expected) in rows {
-            let [one, other] = [one, other].map(history);
-            let actual = [one.is_ahead_of(&other), other.is_ahead_of(&one)];
+        for (name, first, other, expected) in rows {
+            let [history, other] = [first, other].map(history);
+            let actual = [history.is_ahead_of(&other), other.is_ahead_of(&history)];
             assert_eq!(actual, expected, "{name}");
         }
     }

@@ -41,7 +41,7 @@ impl Plugin {
             program.into()
         })
         .args(self.args.iter().flatten())
-        .envs(self.env.iter().flatten().map(|one| (&one.name, &one.value)))
+        .envs(self.env.iter().flatten().map(|variable| (&variable.name, &variable.value)))
         .env("KUBERNETES_EXEC_INFO", about.to_string())
         .stdin(if interactive { Stdio::inherit() } else { Stdio::null() })
         .stderr(Stdio::inherit())

@@ -61,7 +61,7 @@ impl Saved {
         for image in index.manifests.iter().take(NAMES_MAX) {
             let listed = image.annotations.get(NAME);
             let listed = listed.map(|name| ImageName::parse(name).canonical());
-            let Some(first) = self.records.iter().find(|one| Some(one.canonical()) == listed)
+            let Some(first) = self.records.iter().find(|record| Some(record.canonical()) == listed)
             else {
                 continue;
             };
@@ -81,16 +81,18 @@ impl Saved {
         known: &BTreeMap<Digest, u64>,
     ) -> io::Result<()> {
         // Attestations have the platform `unknown/unknown`.
-        let Some(platform) = variant.platform.as_ref().filter(|one| one.os != "unknown") else {
+        let Some(platform) = variant.platform.as_ref().filter(|platform| platform.os != "unknown")
+        else {
             return Ok(());
         };
         let platform = format!("{}/{}", platform.os, platform.architecture);
-        if self.records.iter().any(|one| one.name == name && one.platform == platform) {
+        if self.records.iter().any(|record| record.name == name && record.platform == platform) {
             return Ok(());
         }
         let manifest = document(entries.blob(variant));
-        let config = manifest.config.as_ref().and_then(|one| entries.blob(one));
-        let layers: Vec<_> = manifest.layers.iter().map(|one| entries.blob(one).cloned()).collect();
+        let config = manifest.config.as_ref().and_then(|descriptor| entries.blob(descriptor));
+        let layers: Vec<_> =
+            manifest.layers.iter().map(|descriptor| entries.blob(descriptor).cloned()).collect();
         match config.filter(|_| layers.iter().all(Option::is_some)) {
             Some(config) => self.add(vec![name.to_owned()], config, layers, known),
             None => Ok(()),

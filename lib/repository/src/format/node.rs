@@ -163,10 +163,10 @@ impl FileName {
 impl fmt::Display for FileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for part in self.0.utf8_chunks() {
-            part.valid().chars().try_for_each(|one| match one {
-                '"' | '\\' => write!(f, "\\{one}"),
-                _ if one.is_ascii_control() => write!(f, "\\x{:02x}", u32::from(one)),
-                _ => f.write_char(one),
+            part.valid().chars().try_for_each(|character| match character {
+                '"' | '\\' => write!(f, "\\{character}"),
+                _ if character.is_ascii_control() => write!(f, "\\x{:02x}", u32::from(character)),
+                _ => f.write_char(character),
             })?;
             part.invalid().iter().try_for_each(|byte| write!(f, "\\x{byte:02x}"))?;
         }

@@ -147,9 +147,10 @@ fn set_metadata(path: &Path, node: &Node) -> io::Result<()> {
 
 /// Sets the extended attributes that do not belong to a host.
 pub(super) fn set_attributes(path: &Path, all: &[Attribute]) -> io::Result<()> {
-    for one in all.iter().filter(|one| Attribute::is_kept(one.name())) {
-        let name = one.name().escape_ascii();
-        let set = rustix::fs::lsetxattr(path, one.name(), one.value(), XattrFlags::empty());
+    for attribute in all.iter().filter(|attribute| Attribute::is_kept(attribute.name())) {
+        let name = attribute.name().escape_ascii();
+        let set =
+            rustix::fs::lsetxattr(path, attribute.name(), attribute.value(), XattrFlags::empty());
         set.map_err(|error| {
             io::Error::other(format!("cannot set the extended attribute {name}: {error}"))
         })?;

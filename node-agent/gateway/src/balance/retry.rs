@@ -43,7 +43,7 @@ impl Drops {
     /// Whether an endpoint has done so twice. Then the request itself probably kills the process that handles it.
     #[must_use]
     pub fn rule_out(&self, endpoint: SocketAddr) -> bool {
-        self.0.iter().filter(|one| **one == endpoint).count() >= 2
+        self.0.iter().filter(|address| **address == endpoint).count() >= 2
     }
 }
 

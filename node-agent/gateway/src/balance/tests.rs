@@ -82,9 +82,9 @@ proptest! {
         let mut all = vec![History::default(); count];
         for (now, index) in endings.into_iter().enumerate() {
             let (now, index) = (now as Tick, index % count);
-            let others = all.iter().enumerate().filter(|(i, one)| *i != index && one.until > now).count();
+            let others = all.iter().enumerate().filter(|(i, health)| *i != index && health.until > now).count();
             all[index] = eject::after(all[index], Outcome::Bad, now, (others, count));
-            let out = all.iter().filter(|one| one.until > now).count();
+            let out = all.iter().filter(|health| health.until > now).count();
             prop_assert!(out * 2 <= count, "{out} of {count}");
         }
     }

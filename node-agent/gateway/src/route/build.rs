@@ -30,22 +30,22 @@ type Host = Option<Arc<str>>;
 #[must_use]
 pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSet<IngressWarning>) {
     let ours = in_order(ingresses, classes).into_iter().filter_map(Parsed::read);
-    let (canaries, main): (Vec<_>, Vec<_>) = ours.partition(|one| one.read.nginx.is_canary);
+    let (canaries, main): (Vec<_>, Vec<_>) = ours.partition(|parsed| parsed.read.nginx.is_canary);
     let mut builder = Builder { hosts: Hosts::of(&main), ..Builder::default() };
-    for one in main.iter().chain(&canaries) {
-        for fault in &one.read.faults {
-            builder.note(&one.owner, "BadAnnotation", fault.clone());
+    for parsed in main.iter().chain(&canaries) {
+        for fault in &parsed.read.faults {
+            builder.note(&parsed.owner, "BadAnnotation", fault.clone());
         }
     }
-    for one in &main {
-        one.rules().for_each(|rule| builder.add_rule(one, rule));
+    for parsed in &main {
+        parsed.rules().for_each(|rule| builder.add_rule(parsed, rule));
     }
     // Add default backends last, so that the explicit rules of every Ingress take precedence.
-    for one in &main {
-        one.defaults().for_each(|rule| builder.add_rule(one, rule));
+    for parsed in &main {
+        parsed.defaults().for_each(|rule| builder.add_rule(parsed, rule));
     }
-    canaries.iter().for_each(|one| builder.add_canary(one));
-    main.iter().for_each(|one| builder.add_host_routes(one));
+    canaries.iter().for_each(|canary| builder.add_canary(canary));
+    main.iter().for_each(|parsed| builder.add_host_routes(parsed));
     (builder.table, builder.notes)
 }
 
@@ -308,8 +308,8 @@ impl Builder {
         let found = backend.as_ref().ok();
         let mut canary = found.and_then(|backend| read.canary_of(backend));
         let canary_backend = canary.as_mut().map(|canary| &mut canary.backend);
-        for one in backend.as_mut().ok().into_iter().chain(canary_backend) {
-            one.speaks_http2 = read.special.speaks_http2;
+        for backend in backend.as_mut().ok().into_iter().chain(canary_backend) {
+            backend.speaks_http2 = read.special.speaks_http2;
         }
         (backend, canary)
     }

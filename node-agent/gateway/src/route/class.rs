@@ -18,7 +18,7 @@ pub fn permitted(
     classes: &[IngressClass],
     owners: &Owners,
 ) -> Vec<Ingress> {
-    let (ours, others) = ingresses.into_iter().partition(|one| is_ours(one, classes));
+    let (ours, others) = ingresses.into_iter().partition(|ingress| is_ours(ingress, classes));
     let mut all = owners.restrict(ours);
     all.extend::<Vec<Ingress>>(others);
     all

@@ -230,8 +230,8 @@ fn classes_decide_as_in_kubernetes() {
     ];
     for (name, class, classes, expected) in cases {
         let spec = json!({ "ingressClassName": class });
-        let one = ingress("a", "2026-01-01T00:00:00Z", spec, json!({}));
-        assert_eq!(is_ours(&one, &classes), expected, "{name}");
+        let ingress = ingress("a", "2026-01-01T00:00:00Z", spec, json!({}));
+        assert_eq!(is_ours(&ingress, &classes), expected, "{name}");
     }
 }
 
@@ -262,8 +262,8 @@ fn annotations_are_applied_or_reported() {
     for (name, value, expected) in cases {
         let spec = json!({"rules": [rule("", "/", "Prefix", "web")]});
         let annotations = json!({format!("gateway.skiff.io/{name}"): value});
-        let one = ingress("a", "2026-01-01T00:00:00Z", spec, annotations);
-        let (_, notes) = build(&[one], &[]);
+        let ingress = ingress("a", "2026-01-01T00:00:00Z", spec, annotations);
+        let (_, notes) = build(&[ingress], &[]);
         let said = notes.first().map_or("", |note| note.message.as_str());
         assert_eq!(said.is_empty(), expected.is_empty(), "{name}: {said}");
         assert!(said.contains(expected), "{name}: {said}");
@@ -273,17 +273,17 @@ fn annotations_are_applied_or_reported() {
 #[test]
 fn a_canary_is_attached_to_its_primary_service() {
     let spec = json!({"rules": [rule("", "/a", "Prefix", "a"), rule("", "/b", "Prefix", "b")]});
-    let one = |service: &str| {
+    let single = |service: &str| {
         let annotations = json!({"gateway.skiff.io/canary-service": service,
             "gateway.skiff.io/canary-weight": "5"});
         build(&[ingress("i", "2026-01-01T00:00:00Z", spec.clone(), annotations)], &[])
     };
-    let (table, notes) = one("b=next:8080");
+    let (table, notes) = single("b=next:8080");
     assert!(notes.is_empty(), "{notes:?}");
     let canaries: Vec<_> = table.routes.iter().map(|route| route.canary.as_ref()).collect();
     assert_eq!(canaries[0], None);
     assert_eq!(canaries[1].unwrap().backend.to_string(), "d/next:8080");
-    assert_eq!(one("next").1.len(), 1, "which of two services is meant is not clear");
+    assert_eq!(single("next").1.len(), 1, "which of two services is meant is not clear");
 }
 
 #[test]
@@ -312,8 +312,8 @@ fn an_automatic_canary_uses_its_managed_weight() {
         for (name, value) in annotations.as_object().unwrap() {
             all[format!("gateway.skiff.io/{name}")] = value.clone();
         }
-        let one = ingress("i", "2026-01-01T00:00:00Z", spec.clone(), all);
-        let (table, notes) = build(&[one], &[]);
+        let ingress = ingress("i", "2026-01-01T00:00:00Z", spec.clone(), all);
+        let (table, notes) = build(&[ingress], &[]);
         assert!(notes.is_empty(), "{name}: {notes:?}");
         let canary = table.routes[0].canary.as_ref().unwrap();
         let found = (canary.weight_percent, canary.auto.is_some());

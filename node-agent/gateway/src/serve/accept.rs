@@ -148,7 +148,7 @@ impl Workers {
     pub(crate) async fn finish(self, drain: Duration) {
         self.shared.draining.store(true, Ordering::Relaxed);
         // Keep only the join handles: dropping a worker's queue tells it to finish.
-        let threads: Vec<_> = self.threads.into_iter().map(|one| one.thread).collect();
+        let threads: Vec<_> = self.threads.into_iter().map(|thread| thread.thread).collect();
         let force_close = self.force_close;
         let mut joined = tokio::task::spawn_blocking(move || {
             threads.into_iter().all(|thread| thread.join().is_ok())

@@ -251,10 +251,10 @@ mod tests {
         activity.begin();
         for _ in 0..300 {
             // Two responses are blocked for overlapping periods, but neither long enough to count as stuck.
-            let one = activity.wait();
+            let period = activity.wait();
             assert_eq!(looks(&activity, &mut earlier, 30), ConnectionState::Busy);
             let other = activity.wait();
-            activity.resume(one);
+            activity.resume(period);
             assert_eq!(looks(&activity, &mut earlier, 25), ConnectionState::Busy);
             activity.resume(other);
         }

@@ -146,8 +146,8 @@ mod tests {
             let bytes = [header, b"GET"].concat();
             let mut rest = bytes.as_slice();
             let origin = read_header(&mut rest).await.unwrap();
-            assert_eq!(origin.map(|one| one.client), expected.parse().ok());
-            assert!(origin.is_none_or(|one| !one.is_tls));
+            assert_eq!(origin.map(|origin| origin.client), expected.parse().ok());
+            assert!(origin.is_none_or(|origin| !origin.is_tls));
             assert_eq!(rest, b"GET");
             for length in 0..header.len() {
                 read_header(&mut &header[..length]).await.unwrap_err();

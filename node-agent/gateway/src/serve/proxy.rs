@@ -208,7 +208,7 @@ fn version(
 ) -> metrics::Version {
     if let Some(rules) = &canary.rules {
         // As in ingress-nginx, a canary without ready pods gets no requests.
-        let is_ready = live.canary.as_ref().is_some_and(|one| one.has_endpoints());
+        let is_ready = live.canary.as_ref().is_some_and(|upstream| upstream.has_endpoints());
         return if is_ready && rules.select(headers, random) {
             metrics::Version::Canary
         } else {

@@ -100,7 +100,7 @@ impl Upstream {
         }
         let keeps = before.protocol == resolved.protocol;
         let known = |address: &SocketAddr| {
-            let found = before.endpoints.iter().find(|one| one.address == *address);
+            let found = before.endpoints.iter().find(|endpoint| endpoint.address == *address);
             found.filter(|_| keeps).cloned()
         };
         // Skip slow start if there were no endpoints before, because all of them are equally new.
@@ -112,7 +112,7 @@ impl Upstream {
             .map(|address| known(address).unwrap_or_else(|| make(address)))
             .collect();
         let is_removed =
-            |one: &&Arc<Endpoint>| !endpoints.iter().any(|kept| Arc::ptr_eq(kept, one));
+            |endpoint: &&Arc<Endpoint>| !endpoints.iter().any(|kept| Arc::ptr_eq(kept, endpoint));
         let removed: Vec<_> = before.endpoints.iter().filter(is_removed).collect();
         // Publish the new state before retiring endpoints, so that a request that picked a retired one can pick again.
         self.set_state(State::new(resolved.protocol, endpoints, error));
@@ -146,7 +146,7 @@ impl Upstream {
     /// Whether a session cookie refers to one of this backend's endpoints.
     pub(crate) fn has(&self, endpoint: Affinity) -> bool {
         let state = read(&self.state);
-        state.endpoints.iter().any(|one| endpoint.refers_to(one.address))
+        state.endpoints.iter().any(|other| endpoint.refers_to(other.address))
     }
 
     pub(crate) fn has_endpoints(&self) -> bool {
@@ -174,7 +174,7 @@ impl Upstream {
             let times = (now, pick::slow_start(slow_start, now, state.oldest));
             let known = affinity.and_then(|affinity| {
                 let fit = |position| at(position).ejected_until <= now && avoid != Some(position);
-                affinity.choose(state.endpoints.iter().map(|one| one.address), fit)
+                affinity.choose(state.endpoints.iter().map(|endpoint| endpoint.address), fit)
             });
             let count = state.endpoints.len();
             let chosen = known.or_else(|| pick::choose(count, at, times, avoid, rand::random));
@@ -197,8 +197,8 @@ impl Upstream {
         lease.endpoint.record_outcome(outcome, now, || {
             let state = self.state();
             let all = &state.endpoints;
-            let others = all.iter().filter(|one| !Arc::ptr_eq(one, &lease.endpoint));
-            let out = others.filter(|one| one.load().ejected_until > now).count();
+            let others = all.iter().filter(|endpoint| !Arc::ptr_eq(endpoint, &lease.endpoint));
+            let out = others.filter(|endpoint| endpoint.load().ejected_until > now).count();
             (out, all.len())
         });
     }

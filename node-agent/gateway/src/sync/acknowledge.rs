@@ -45,7 +45,7 @@ impl Unacknowledged {
     /// Removes the revisions whose wait has ended, and returns the newest. A revision also waits for all earlier ones.
     pub(super) fn take_ended(&mut self, now: Tick) -> Option<Revision> {
         let has_ended = |change: &&Change| {
-            now >= change.deadline || !change.removed.iter().any(|one| one.has_requests())
+            now >= change.deadline || !change.removed.iter().any(|endpoint| endpoint.has_requests())
         };
         let ended = self.0.iter().take_while(has_ended).count();
         self.0.drain(..ended).map(|change| change.revision).max()

@@ -80,7 +80,7 @@ impl ObjectCache {
 
     fn objects(&self) -> Objects {
         let classes: Vec<_> = self.classes.values().cloned().collect();
-        let owners = Owners::read(self.namespaces.values().map(|one| &one.metadata));
+        let owners = Owners::read(self.namespaces.values().map(|namespace| &namespace.metadata));
         let ingresses = self.ingresses.values().cloned().collect();
         Objects {
             ingresses: route::permitted(ingresses, &classes, &owners),

@@ -129,11 +129,11 @@ async fn a_connection_on_which_an_upgrade_was_refused_serves_no_other_request() 
 
 #[tokio::test]
 async fn an_incomplete_body_counts_against_the_client_not_the_pod() {
-    let (one, other) = (mirror().await, mirror().await);
+    let (upstream, other) = (mirror().await, mirror().await);
     let mut rig = Rig::start().await;
     let brief = json!({"gateway.skiff.io/response-timeout": "1s"});
     rig.objects(&[ingress("a", "web", brief)], &[]);
-    rig.services(&[("web", None, &[one.address, other.address])]).await;
+    rig.services(&[("web", None, &[upstream.address, other.address])]).await;
     let stall = "POST / HTTP/1.1\r\nhost: h\r\ncontent-length: 5\r\n\r\nhel";
     let stalls = (0..12).map(|_| say(rig.http, stall));
     for answer in futures_util::future::join_all(stalls).await {

@@ -99,7 +99,7 @@ async fn a_pod_that_accepts_no_connection_fails_no_request_and_is_ejected() {
             let answer = ask(rig.http, request.body(Full::from("x")).unwrap()).await;
             assert_eq!(answer.text, "good");
             let all = endpoints(&rig, "d/web:80").await;
-            let out = all.iter().find(|one| one["ejected"] == true);
+            let out = all.iter().find(|endpoint| endpoint["ejected"] == true);
             if let Some(out) = out {
                 return out["address"].clone();
             }

@@ -84,7 +84,7 @@ fn remove(catalog: &mut Catalog, kind: Kind, value: &Value) {
     } else if kind == Kind::EndpointSlice {
         let version = value.pointer("/metadata/resourceVersion");
         catalog.revision = catalog.revision.max(revision(version.and_then(Value::as_str)));
-        let found = catalog.slices_in(&key.namespace).find(|one| one.key == key);
+        let found = catalog.slices_in(&key.namespace).find(|slice| slice.key == key);
         if let Some(service) = found.map(|slice| slice.service.clone()) {
             catalog.slices.remove(&(service, key.name));
         }
@@ -216,9 +216,10 @@ fn node(wire: WireNode) -> Option<Node> {
     });
     let pod_cidr = wire.spec.and_then(|spec| spec.pod_cidr?.parse().ok());
     let mut conditions = status.conditions.iter().flatten();
-    let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
+    let is_ready =
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let has_probe = is_ready
-        && addresses.iter().any(|one| one.type_ == ADDRESS_TYPE)
+        && addresses.iter().any(|address| address.type_ == ADDRESS_TYPE)
         && !annotations.contains_key(BACK_WITHIN);
     let direct = addresses.iter().find(|address| address.type_ == DirectRanges::ADDRESS_TYPE);
     Some(Node {

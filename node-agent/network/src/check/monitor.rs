@@ -122,7 +122,7 @@ impl Monitor {
     /// The peers with a reported fault.
     #[must_use]
     pub fn cut_off(&self) -> BTreeSet<Arc<str>> {
-        let reported = self.failing.iter().filter(|(_, one)| one.reported.is_some());
+        let reported = self.failing.iter().filter(|(_, history)| history.reported.is_some());
         reported.map(|(name, _)| Arc::clone(name)).collect()
     }
 

@@ -155,7 +155,7 @@ fn only_peers_whose_probe_should_answer_are_checked() {
         let mut peer = node(1);
         change(&mut peer);
         let targets = Monitor::new("n000".into()).targets(&catalog([node(0), peer]));
-        let probes: Vec<String> = targets.iter().map(|one| one.probe.to_string()).collect();
+        let probes: Vec<String> = targets.iter().map(|node| node.probe.to_string()).collect();
         assert_eq!(probes, expected.into_iter().collect::<Vec<_>>(), "{case}");
     }
 }
@@ -169,7 +169,7 @@ fn a_target_includes_a_pod_behind_a_service() {
         "endpoints": addresses.map(|address| json!({"addresses": [address]}))});
     catalog.apply(Kind::EndpointSlice, Event::Applied(slice));
     let targets = Monitor::new("n000".into()).targets(&catalog);
-    let pods = targets.iter().map(|one| format!("{:?}", one.pods));
+    let pods = targets.iter().map(|node| format!("{:?}", node.pods));
     let expected = ["[10.42.1.2, 10.42.1.17]", "[10.42.2.2, 10.42.2.128]"];
     assert_eq!(pods.collect::<Vec<_>>(), expected);
 }
@@ -182,7 +182,7 @@ fn a_round_costs_the_same_in_any_cluster_and_every_peer_gets_its_turn() {
         let mut checked = BTreeSet::new();
         for _ in 0..25 {
             let targets = monitor.targets(&catalog);
-            let names: BTreeSet<_> = targets.iter().map(|one| one.node.clone()).collect();
+            let names: BTreeSet<_> = targets.iter().map(|node| node.node.clone()).collect();
             assert!(targets.len() <= most && names.len() == targets.len());
             assert!(!all_fail || names.contains("n101"), "it is rechecked");
             let failed = names

@@ -101,7 +101,7 @@ impl Holder {
         assignment: Option<Assignment>,
     ) -> BTreeMap<Ipv4Addr, Option<String>> {
         let settings = Arc::clone(&self.settings);
-        let mut ended = assignment.map(|one| self.assign(&one)).unwrap_or_default();
+        let mut ended = assignment.map(|assignment| self.assign(&assignment)).unwrap_or_default();
         if self.slots.is_empty() {
             return BTreeMap::new();
         }

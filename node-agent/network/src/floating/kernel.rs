@@ -115,7 +115,7 @@ impl Addresses {
         let all: Vec<AddressMessage> = all.try_collect().await.map_err(to_io)?;
         let label = AddressAttribute::Label(self.label.clone());
         let mut found = Vec::new();
-        for message in all.iter().filter(|one| one.attributes.contains(&label)) {
+        for message in all.iter().filter(|message| message.attributes.contains(&label)) {
             for attribute in &message.attributes {
                 if let AddressAttribute::Local(IpAddr::V4(address)) = attribute {
                     found.push((*address, message.header.index));

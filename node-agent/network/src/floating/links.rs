@@ -81,7 +81,7 @@ async fn round(
             .iter()
             .copied()
             .filter(is_foreign)
-            .filter(|one| own.is_beside(*one))
+            .filter(|address| own.is_beside(*address))
             .collect();
         if targets.is_empty() && Some(own.address.into()) != external {
             continue;

@@ -39,7 +39,7 @@ pub(super) fn confirmed_until(assignment: &Assignment) -> Duration {
 
 /// Whether to follow an assignment. One that waited in a socket, as while the agent was frozen, may be outdated.
 pub(super) fn is_current(assignment: &Assignment, latest: &Assignment, now: Duration) -> bool {
-    let order = |one: &Assignment| (one.sent_millis, one.revision);
+    let order = |assignment: &Assignment| (assignment.sent_millis, assignment.revision);
     Duration::from_millis(assignment.sent_millis) <= now
         && now < confirmed_until(assignment)
         && order(assignment) >= order(latest)

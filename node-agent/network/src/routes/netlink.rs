@@ -356,6 +356,6 @@ fn is_not_found(error: &rtnetlink::Error) -> bool {
     let rtnetlink::Error::NetlinkError(error) = error else {
         return false;
     };
-    let not_found = [Errno::NODEV, Errno::NOENT, Errno::SRCH].map(|one| -one.raw_os_error());
+    let not_found = [Errno::NODEV, Errno::NOENT, Errno::SRCH].map(|errno| -errno.raw_os_error());
     not_found.contains(&error.raw_code())
 }

@@ -166,9 +166,9 @@ impl Pending {
     /// flows to new backends look stale.
     pub(super) fn add(&mut self, ports: Vec<ChangedPort>) {
         let identity =
-            |one: &ChangedPort| (one.protocol, one.addresses.clone(), one.port, one.node_port);
+            |port: &ChangedPort| (port.protocol, port.addresses.clone(), port.port, port.node_port);
         let new: BTreeSet<_> = ports.iter().map(identity).collect();
-        self.ports.retain(|one| !new.contains(&identity(one)));
+        self.ports.retain(|port| !new.contains(&identity(port)));
         self.ports.extend(ports);
     }
 

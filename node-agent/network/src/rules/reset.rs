@@ -41,7 +41,8 @@ impl Removed {
         self.0.retain(|_, (_, removed)| at - *removed < FAILURE_DELAY_MAX);
         let mut gone = BTreeSet::new();
         for key in changed {
-            let left: BTreeSet<_> = now.endpoints_of(key).map(|one| one.address).collect();
+            let left: BTreeSet<_> =
+                now.endpoints_of(key).map(|endpoint| endpoint.address).collect();
             // An endpoint that returns was not removed for a failure.
             let listed: BTreeSet<_> = before.endpoints_of(key).map(|old| old.address).collect();
             for returned in left.difference(&listed) {

@@ -165,8 +165,8 @@ fn one_endpoint_more_changes_one_chain() {
 
 /// The nftables commands that add one Service to an empty table.
 fn text_of(said: Said) -> String {
-    let (empty, one) = (Table::new(view()), wanted(&[said]));
-    transaction("n1", &diff(&empty, &one)).replace(" ip skiff-n1", "")
+    let (empty, table) = (Table::new(view()), wanted(&[said]));
+    transaction("n1", &diff(&empty, &table)).replace(" ip skiff-n1", "")
 }
 
 #[test]

@@ -39,13 +39,13 @@ impl Checksum {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Vec<Self> {
-        bytes.as_chunks().0.iter().map(|one| Self(u64::from_be_bytes(*one))).collect()
+        bytes.as_chunks().0.iter().map(|chunk| Self(u64::from_be_bytes(*chunk))).collect()
     }
 
     pub(super) fn encode(all: impl IntoIterator<Item = Self>) -> Vec<u8> {
         let mut bytes = Vec::new();
-        for one in all {
-            bytes.extend_from_slice(&one.0.to_be_bytes());
+        for checksum in all {
+            bytes.extend_from_slice(&checksum.0.to_be_bytes());
         }
         bytes
     }

@@ -164,7 +164,7 @@ impl<D: Disk> MappedDisk<D> {
             return Ok(false);
         }
         let checksums = self.checksums(offset, length)?;
-        Ok(checksums.iter().all(|one| *one == Checksum::default()))
+        Ok(checksums.iter().all(|checksum| *checksum == Checksum::default()))
     }
 
     /// Reads any range.
@@ -204,7 +204,7 @@ impl<D: Disk> MappedDisk<D> {
         }
         let (start, whole) = self.pages(offset, data.len());
         let old = self.checksums(start, whole)?;
-        self.has_changed_flags |= old.iter().any(|one| one.is_flagged());
+        self.has_changed_flags |= old.iter().any(|checksum| checksum.is_flagged());
         let new = if whole == data.len() {
             data.chunks(self.sizes.page_bytes()).map(Checksum::of).collect::<Vec<_>>()
         } else {

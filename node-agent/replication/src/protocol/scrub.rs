@@ -223,7 +223,7 @@ impl Scrub {
             return Ok(true);
         }
         self.unresolved.retain(|page| !check.covers(*page));
-        let keep = request.as_ref().and_then(|one| one.keep.as_deref());
+        let keep = request.as_ref().and_then(|request| request.keep.as_deref());
         for (page, own) in doubtful {
             let versions = check.versions(page, own, copies.node);
             self.resolve(page, &versions, keep, copies)?;
@@ -242,16 +242,17 @@ impl Scrub {
         keep: Option<&str>,
         copies: &mut Copies<'_, impl Disk>,
     ) -> io::Result<()> {
-        let evidence: Vec<_> = versions.iter().map(|one| one.evidence).collect();
-        let kept = versions.iter().find(|one| Some(one.node) == keep);
-        let Some(content) = proven(&evidence).or(kept.map(|one| one.evidence.actual)) else {
+        let evidence: Vec<_> = versions.iter().map(|version| version.evidence).collect();
+        let kept = versions.iter().find(|version| Some(version.node) == keep);
+        let Some(content) = proven(&evidence).or(kept.map(|version| version.evidence.actual))
+        else {
             if self.unresolved.len() < UNRESOLVED_MAX {
                 self.unresolved.insert(page);
             }
             return copies.dispute(page, versions);
         };
-        let source = versions.iter().find(|one| one.evidence.actual == content);
-        let data = match source.and_then(|one| one.data) {
+        let source = versions.iter().find(|version| version.evidence.actual == content);
+        let data = match source.and_then(|version| version.data) {
             Some(data) => data.clone(),
             None => copies.read_page(page)?,
         };
@@ -289,7 +290,7 @@ impl Check {
     ) -> io::Result<Self> {
         let length = copies.extent_length(offset);
         let own = copies.shared.map.scan(offset, length)?;
-        let pairs = own.iter().flat_map(|one| [one.expected, one.actual]);
+        let pairs = own.iter().flat_map(|evidence| [evidence.expected, evidence.actual]);
         let evidence = Bytes::from(Checksum::encode(pairs));
         let mut answers = BTreeMap::new();
         for (node, peer) in &*copies.peers {
@@ -309,7 +310,7 @@ impl Check {
 
     /// The pages that are not the same and intact on all copies, each with the primary's evidence.
     fn doubtful_pages(&self, sizes: Sizes) -> Vec<(u64, Evidence)> {
-        let differs = |page| self.answers.values().any(|one| one.pages.contains_key(&page));
+        let differs = |page| self.answers.values().any(|answer| answer.pages.contains_key(&page));
         let offsets = (self.offset..).step_by(sizes.page_bytes());
         offsets
             .zip(self.own.iter().copied())

@@ -137,7 +137,7 @@ impl Schedule {
     /// A primary without a history makes the others forget theirs. A copy that was away meanwhile looks newer afterwards,
     /// so it refuses a resync, and the leader replaces it.
     fn is_kept_after_mixed_releases(&self, node: usize) -> bool {
-        let primary = NODES.iter().position(|one| *one == self.placement.primary);
+        let primary = NODES.iter().position(|node| *node == self.placement.primary);
         let primary = self.reports[primary.unwrap()].history.as_ref();
         let own = self.reports[node].history.as_ref();
         !self.volume.has_all_maps

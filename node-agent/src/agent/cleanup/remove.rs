@@ -44,7 +44,7 @@ pub async fn remove(gone: &[AgentResources], others: &[AgentResources]) -> Resul
         stop_process(&dir.join(crate::network::dns_server::DIRECTORY)).await;
     }
     let mut left = containers(gone).await;
-    let dirs: Vec<_> = gone.iter().filter_map(|one| one.data_dir.as_deref()).collect();
+    let dirs: Vec<_> = gone.iter().filter_map(|agent| agent.data_dir.as_deref()).collect();
     failures.extend(replicated_volumes(dirs).await);
     if !left.is_empty() {
         // A container that waits for a replicated volume cannot exit before the volume process.

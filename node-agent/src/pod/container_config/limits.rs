@@ -101,7 +101,7 @@ pub(super) fn granted(
         None => false,
         Some(Requirement::Nothing) => true,
         Some(Requirement::Capability(needed)) => {
-            context.privileged == Some(true) || added.iter().any(|one| one == needed)
+            context.privileged == Some(true) || added.iter().any(|capability| capability == needed)
         }
     });
     ulimits

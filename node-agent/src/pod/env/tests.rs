@@ -50,7 +50,7 @@ fn check(cases: &[(&str, Value, Result<&str, &str>)]) {
     }
 }
 
-fn one(source: Value) -> Value {
+fn variable_from(source: Value) -> Value {
     json!({"env": [{"name": "X", "valueFrom": source}]})
 }
 
@@ -90,16 +90,21 @@ fn paths_need_all_their_variables() {
 
 #[test]
 fn references_lead_to_their_objects() {
-    let map = |key: &str| one(json!({"configMapKeyRef": {"name": "settings", "key": key}}));
-    let secret = |key: &str| one(json!({"secretKeyRef": {"name": "login", "key": key}}));
+    let map =
+        |key: &str| variable_from(json!({"configMapKeyRef": {"name": "settings", "key": key}}));
+    let secret = |key: &str| variable_from(json!({"secretKeyRef": {"name": "login", "key": key}}));
     let gone = |optional: bool| {
-        one(json!({"configMapKeyRef": {"name": "gone", "key": "k", "optional": optional}}))
+        variable_from(
+            json!({"configMapKeyRef": {"name": "gone", "key": "k", "optional": optional}}),
+        )
     };
     check(&[
         ("a key of a ConfigMap", map("host"), Ok("X=db")),
         (
             "optional binary data",
-            one(json!({"configMapKeyRef": {"name": "settings", "key": "raw", "optional": true}})),
+            variable_from(
+                json!({"configMapKeyRef": {"name": "settings", "key": "raw", "optional": true}}),
+            ),
             Ok(""),
         ),
         ("a key of a Secret", secret("password"), Ok("X=hunter")),
@@ -131,8 +136,8 @@ fn references_lead_to_their_objects() {
 
 #[test]
 fn field_references_are_resolved() {
-    let field = |path: &str| one(json!({"fieldRef": {"fieldPath": path}}));
-    let resource = |name: &str| one(json!({"resourceFieldRef": {"resource": name}}));
+    let field = |path: &str| variable_from(json!({"fieldRef": {"fieldPath": path}}));
+    let resource = |name: &str| variable_from(json!({"resourceFieldRef": {"resource": name}}));
     check(&[
         ("the pod's name", field("metadata.name"), Ok("X=front")),
         ("the pod's address", field("status.podIP"), Ok("X=10.0.0.7")),

@@ -51,7 +51,7 @@ fn a_resize_waits_for_capacity_and_the_pod_keeps_its_resources() {
         admit(&mut pods, &NODE());
         let pod = &pods["a"];
         let said = pod.pending.as_ref();
-        let said = said.map(|one| format!("{}: {}", one.reason, one.message));
+        let said = said.map(|resize| format!("{}: {}", resize.reason, resize.message));
         assert_eq!(said.unwrap_or_default(), expected, "{name}");
         let has = json!(pod.container("a").expect("there").resources);
         assert_eq!(has, if expected.is_empty() { wanted } else { had.clone() }, "{name}");

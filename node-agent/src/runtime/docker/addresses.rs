@@ -96,7 +96,7 @@ mod tests {
     /// Reserves all free addresses, and returns their last bytes.
     fn reserve_all(addresses: &Addresses, subnet: &str) -> Vec<u8> {
         let all = std::iter::from_fn(|| addresses.reserve(subnet.parse().unwrap()));
-        all.map(|one| one.address.octets()[3]).collect()
+        all.map(|reservation| reservation.address.octets()[3]).collect()
     }
 
     #[test]

@@ -240,8 +240,8 @@ mod tests {
             json!({"id": "b", "status": "Extracting", "progressDetail": {"current": 1, "total": 2}}),
             json!({"status": "Digest: sha256:12"}),
         ];
-        for one in updates {
-            layers.record(serde_json::from_value(one).expect("news"));
+        for update in updates {
+            layers.record(serde_json::from_value(update).expect("news"));
         }
         assert_eq!(layers.sum(), (7, 11));
     }

@@ -116,8 +116,8 @@ pub(super) async fn list(
     // List containers after images, so that the image of a container created in between counts as in use.
     let call = docker.list_containers(Some(options));
     let containers = within(RuntimeOperation::List, Subject::Daemon, INSPECT_TIMEOUT, call).await?;
-    let used = containers.into_iter().filter_map(|one| one.image_id);
-    let images = images.into_iter().filter_map(|one| store.summary(one));
+    let used = containers.into_iter().filter_map(|summary| summary.image_id);
+    let images = images.into_iter().filter_map(|image| store.summary(image));
     Ok(ImageInventory { images: images.collect(), used: used.map(Into::into).collect() })
 }
 

@@ -38,7 +38,7 @@ pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<ImageInspect
         .list_images(Some(options))
         .await?
         .into_iter()
-        .find(|one| Some(&one.id) == container.image.as_ref());
+        .find(|image| Some(&image.id) == container.image.as_ref());
     let listed = listed.unwrap_or_default();
     let config = container.config.unwrap_or_default();
     Ok(ImageInspect {

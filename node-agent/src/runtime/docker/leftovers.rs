@@ -79,7 +79,7 @@ impl DockerLeftovers {
             .list_networks(&HashMap::new())
             .await?
             .into_iter()
-            .filter_map(|one| one.ipam?.config)
+            .filter_map(|network| network.ipam?.config)
             .flatten();
         Ok(ranges.filter_map(|range| range.subnet).collect())
     }
@@ -118,15 +118,18 @@ impl DockerLeftovers {
     /// Stops an agent's containers together, each with its own stop timeout, which is at most `grace_max`.
     pub(crate) async fn stop(&self, of: &AgentId, grace_max: Duration) -> Result<(), RuntimeError> {
         let found = self.containers().await?;
-        let stops = found.iter().filter(|one| one.owner == *of && !one.is_sandbox).map(|one| {
-            let stop = self.docker.stop_container(&one.id, None);
-            within(
-                RuntimeOperation::StopContainer,
-                Subject::Existing(&one.id),
-                grace_max + END_TIMEOUT,
-                stop,
-            )
-        });
+        let stops = found
+            .iter()
+            .filter(|container| container.owner == *of && !container.is_sandbox)
+            .map(|container| {
+                let stop = self.docker.stop_container(&container.id, None);
+                within(
+                    RuntimeOperation::StopContainer,
+                    Subject::Existing(&container.id),
+                    grace_max + END_TIMEOUT,
+                    stop,
+                )
+            });
         futures_util::future::join_all(stops).await.into_iter().try_for_each(ignore_gone)
     }
 
@@ -135,7 +138,7 @@ impl DockerLeftovers {
         let results = stream::iter(containers)
             .map(|found| self.remove_container(found))
             .buffer_unordered(CONCURRENCY);
-        results.fold(Ok(()), |all, one| ready(one.and(all))).await
+        results.fold(Ok(()), |all, result| ready(result.and(all))).await
     }
 
     async fn remove_container(&self, found: &Found) -> Result<(), RuntimeError> {

@@ -35,7 +35,8 @@ impl Namespaces {
 
     /// Closes the namespaces of the sandboxes that do not run, according to a listing that started at `began`.
     pub(super) fn observe(&self, began: Instant, listed: &[ObservedSandbox]) {
-        let runs = |id: &SandboxId| listed.iter().any(|one| one.running && one.id == *id);
+        let runs =
+            |id: &SandboxId| listed.iter().any(|sandbox| sandbox.running && sandbox.id == *id);
         self.lock().retain(|id, held| held.since >= began || runs(id));
     }
 

@@ -16,7 +16,7 @@ pub(super) async fn anonymous(docker: &Docker, id: &ContainerId) -> Result<Paths
     let is_generated =
         |name: &String| name.len() == 64 && name.bytes().all(|digit| digit.is_ascii_hexdigit());
     let container = super::list::inspect(docker, &id.0).await?;
-    let mounts = container.and_then(|one| one.mounts).into_iter().flatten();
+    let mounts = container.and_then(|container| container.mounts).into_iter().flatten();
     let found = mounts.filter_map(|mount| {
         mount.name.filter(is_generated)?;
         Some((mount.destination?, mount.source?.into()))

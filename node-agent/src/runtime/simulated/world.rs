@@ -94,7 +94,7 @@ impl World {
         let containers = self.containers.values();
         ImageInventory {
             images: self.images.list(),
-            used: containers.map(|one| one.seen.image_id.clone()).collect(),
+            used: containers.map(|entry| entry.seen.image_id.clone()).collect(),
         }
     }
 

@@ -26,7 +26,8 @@ pub fn init_is_done(
     let ordered = pod.parts.iter().filter(|part| part.role != Role::Ephemeral);
     let mut later = ordered.skip_while(|part| part.name != init.name);
     let own = later.next().and_then(here).and_then(exit_code);
-    let was_started = |part| here(part).is_some_and(|one| one.state != ContainerState::Created);
+    let was_started =
+        |part| here(part).is_some_and(|container| container.state != ContainerState::Created);
     let is_passed = later.clone().any(|part| has_run(observed, part));
     let is_done_for_good =
         pod.runs_once(init) && (last_exit(observed, init) == Some(0) || is_passed);
@@ -40,13 +41,14 @@ pub(super) fn has_run(observed: &ObservedPod, part: &ContainerSummary) -> bool {
 
 /// Whether an attempt has exited, and a later one is known to have started.
 #[must_use]
-pub fn is_superseded(part: &ContainerSummary, one: &ObservedContainer) -> bool {
-    exit_code(one).is_some() && one.container.attempt.saturating_add(1) < part.attempts_known
+pub fn is_superseded(part: &ContainerSummary, container: &ObservedContainer) -> bool {
+    exit_code(container).is_some()
+        && container.container.attempt.saturating_add(1) < part.attempts_known
 }
 
 /// A container's newest attempt, unless that was removed.
 fn newest<'a>(observed: &'a ObservedPod, part: &ContainerSummary) -> Option<&'a ObservedContainer> {
-    observed.latest(&part.name).filter(|one| !is_superseded(part, one))
+    observed.latest(&part.name).filter(|container| !is_superseded(part, container))
 }
 
 /// The exit code of a container's newest attempt, if it has exited. Falls back to the pod's status if the container was

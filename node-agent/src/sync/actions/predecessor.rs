@@ -40,6 +40,8 @@ pub(super) fn wait(inputs: &ActionInputs<'_>, pod: &DesiredPod) -> Option<String
 }
 
 /// Whether two pods run different Compose services. Those share a volume on purpose, and neither replaces the other.
-fn are_partners(one: &DesiredPod, other: &DesiredPod) -> bool {
-    service_name(&one.wire).zip(service_name(&other.wire)).is_some_and(|(one, other)| one != other)
+fn are_partners(pod: &DesiredPod, other: &DesiredPod) -> bool {
+    service_name(&pod.wire)
+        .zip(service_name(&other.wire))
+        .is_some_and(|(name, other)| name != other)
 }

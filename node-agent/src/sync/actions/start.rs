@@ -69,7 +69,7 @@ impl<'a> Starter<'a> {
                 Some(StopReason::SandboxLost)
             }
         };
-        let running = self.observed.all().filter(|one| is_running(one));
+        let running = self.observed.all().filter(|container| is_running(container));
         let stops: Vec<Stop> =
             running.filter_map(|container| Some(self.stop(container, why(container)?))).collect();
         if !stops.is_empty() {

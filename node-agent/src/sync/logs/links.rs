@@ -166,9 +166,9 @@ impl Linker {
             is_known.then(|| Arc::clone(&view.observed_pods))?
         };
         let mut started = BTreeMap::new();
-        for one in pods.values().flat_map(|pod| pod.all()) {
-            if self.dir.is_some() && one.state != ContainerState::Created {
-                started.insert(one.id.clone(), one.container.clone());
+        for container in pods.values().flat_map(|pod| pod.all()) {
+            if self.dir.is_some() && container.state != ContainerState::Created {
+                started.insert(container.id.clone(), container.container.clone());
             }
         }
         let before = wanted.len();

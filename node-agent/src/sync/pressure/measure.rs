@@ -85,7 +85,7 @@ impl Resource {
         let amount = |of: Option<&ResourceRequirements>| {
             quantity::units(&of?.requests.as_ref()?.get(self.name())?.0).ok()
         };
-        let each = pod.containers().filter_map(|one| amount(one.resources.as_ref()));
+        let each = pod.containers().filter_map(|container| amount(container.resources.as_ref()));
         let whole = amount(pod.spec().resources.as_ref()).unwrap_or(0);
         each.fold(0, i64::saturating_add).max(whole).unsigned_abs()
     }
@@ -129,7 +129,7 @@ impl HostMonitor {
                     .pod_usages(&*self.tools.runtime, &self.tools.volumes, pod, observed)
                     .await?
                     .into_iter()
-                    .map(|one| resource.amount(one))
+                    .map(|usage| resource.amount(usage))
                     .sum(),
                 (None, _) => memory.get(&**uid).copied().unwrap_or(0),
             };

@@ -78,7 +78,10 @@ impl Prober {
         };
         let protocol = port.app_protocol.as_deref();
         check.http2 |= protocol.is_some_and(|name| HTTP2.contains(&name));
-        let pods = catalog.backends(&key, port).into_iter().filter(|one| one.pod_name.is_some());
-        pods.map(|one| SocketAddr::new(one.address, one.port)).take(RUNNING_ASKED_MAX).collect()
+        let pods =
+            catalog.backends(&key, port).into_iter().filter(|backend| backend.pod_name.is_some());
+        pods.map(|backend| SocketAddr::new(backend.address, backend.port))
+            .take(RUNNING_ASKED_MAX)
+            .collect()
     }
 }

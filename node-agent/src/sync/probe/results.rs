@@ -287,7 +287,7 @@ impl Probes {
 
 fn ready_condition(pod: &DesiredPod) -> Option<&PodCondition> {
     let conditions = pod.wire.status.as_ref()?.conditions.as_ref()?;
-    conditions.iter().find(|one| one.type_ == "Ready")
+    conditions.iter().find(|condition| condition.type_ == "Ready")
 }
 
 /// Whether the servers marked the pod unready because this node was unreachable.

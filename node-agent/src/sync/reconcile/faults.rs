@@ -53,21 +53,26 @@ impl Reconciler {
             let pod = desired.pods.get(uid);
             let can_complete = pod.is_some_and(|pod| pod.ends_with_success() && !pod.terminal);
             let sandbox = observed.sandbox().map(|sandbox| sandbox.id.clone());
-            let ended =
-                observed.containers.values().flatten().filter(|one| exit_code(one).is_some());
-            for one in ended {
+            let ended = observed
+                .containers
+                .values()
+                .flatten()
+                .filter(|container| exit_code(container).is_some());
+            for container in ended {
                 // A program that exits with 0 on the stop signal of a shutdown has not completed.
-                let was_shut_down = desired.is_halting || sandbox.as_ref() != Some(&one.sandbox);
+                let was_shut_down =
+                    desired.is_halting || sandbox.as_ref() != Some(&container.sandbox);
                 let is_new_fault = || {
                     is_faulty
                         || was_faulty
                         || (can_complete && was_shut_down)
                         || self.tools.fence.has_just_lapsed(uid)
                 };
-                let is_interrupted = before.get(&one.id).copied().unwrap_or_else(is_new_fault);
-                state.faults.exits.insert(one.id.clone(), is_interrupted);
+                let is_interrupted =
+                    before.get(&container.id).copied().unwrap_or_else(is_new_fault);
+                state.faults.exits.insert(container.id.clone(), is_interrupted);
                 if is_interrupted {
-                    observed.interrupted.insert(one.id.clone());
+                    observed.interrupted.insert(container.id.clone());
                 }
             }
         }

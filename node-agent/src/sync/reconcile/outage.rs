@@ -177,7 +177,9 @@ pub(super) fn is_lost(pod: &DesiredPod) -> bool {
 /// on another node.
 pub(super) fn mark_stranded(status: &mut PodStatus) {
     let mut conditions = status.conditions.iter_mut().flatten();
-    if let Some(ready) = conditions.find(|one| one.type_ == "Ready" && one.status == "False") {
+    if let Some(ready) =
+        conditions.find(|condition| condition.type_ == "Ready" && condition.status == "False")
+    {
         ready.reason = Some(STRANDED.into());
         ready.message = Some("a container is not running, and its node cannot start it".into());
     }

@@ -376,14 +376,17 @@ async fn a_container_is_neither_ready_nor_probed_before_its_post_start_hook_has_
         status["containerStatuses"][0]["state"]["running"].is_object()
     })
     .await;
-    let one = |rig: &Rig| rig.status("web")["containerStatuses"][0].clone();
-    assert_eq!((&one(&rig)["ready"], &one(&rig)["started"]), (&json!(false), &json!(false)));
+    let container_status = |rig: &Rig| rig.status("web")["containerStatuses"][0].clone();
+    assert_eq!(
+        (&container_status(&rig)["ready"], &container_status(&rig)["started"]),
+        (&json!(false), &json!(false))
+    );
     rig.after(Duration::from_secs(30)).await;
-    assert_eq!(one(&rig)["ready"], false);
+    assert_eq!(container_status(&rig)["ready"], false);
     assert_eq!(rig.sim.calls(RuntimeOperation::Exec), 0);
     let well = ExecOutcome::Exited { code: 0, output: "".into() };
     rig.sim.set_exec_outcome("a", well);
     rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
         .await;
-    assert_eq!(one(&rig)["restartCount"], 0);
+    assert_eq!(container_status(&rig)["restartCount"], 0);
 }

@@ -37,9 +37,9 @@ pub(super) fn conditions(
     let mut conditions = status.and_then(|status| status.conditions.clone()).unwrap_or_default();
     let temporary: Vec<DesiredPodCondition> =
         resize_conditions(inputs, progress.resizing).collect();
-    conditions.retain(|one| {
-        let is_wanted = temporary.iter().any(|wanted| wanted.kind == one.type_);
-        is_wanted || !RESIZE_TYPES.contains(&one.type_.as_str())
+    conditions.retain(|condition| {
+        let is_wanted = temporary.iter().any(|wanted| wanted.kind == condition.type_);
+        is_wanted || !RESIZE_TYPES.contains(&condition.type_.as_str())
     });
     let lasting = permanent(&inputs.pod.spec(), progress, &conditions);
     let answer = first_answer(inputs);
@@ -147,7 +147,7 @@ fn set(conditions: &mut Vec<PodCondition>, wanted: DesiredPodCondition, inputs: 
         last_transition_time: Some(time(inputs.now)),
         last_probe_time: None,
     };
-    let Some(known) = conditions.iter_mut().find(|one| one.type_ == wanted.kind) else {
+    let Some(known) = conditions.iter_mut().find(|condition| condition.type_ == wanted.kind) else {
         return conditions.push(new);
     };
     new.last_probe_time = known.last_probe_time.take();

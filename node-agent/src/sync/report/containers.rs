@@ -46,7 +46,7 @@ pub(super) fn report(inputs: &StatusInputs<'_>) -> Vec<ContainerReport> {
         .parts
         .iter()
         .map(|part| {
-            let mut reported = one(inputs, part);
+            let mut reported = report_container(inputs, part);
             set_resources(inputs, part, &mut reported.status);
             reported
         })
@@ -76,13 +76,13 @@ pub(super) fn is_being_resized(inputs: &StatusInputs<'_>, part: &ContainerSummar
     })
 }
 
-fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
+fn report_container(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
     let wire = inputs.pod.container(&part.name);
     let image = wire.and_then(|container| container.image.clone());
     // Ignore an attempt that was created but never started; the status shows its failure or the previous attempt
     // instead.
     let [latest, previous] = inputs.observed.started(&part.name);
-    let Some(latest) = latest.filter(|one| !actions::is_superseded(part, one)) else {
+    let Some(latest) = latest.filter(|container| !actions::is_superseded(part, container)) else {
         return ContainerReport {
             role: part.role,
             status: status_without_container(inputs, part, image.unwrap_or_default()),
@@ -96,8 +96,9 @@ fn one(inputs: &StatusInputs<'_>, part: &ContainerSummary) -> ContainerReport {
         && !is_terminated(inputs.pod, inputs.observed, inputs.now);
     let waiting = awaits_restart.then(|| waiting(inputs, part)).flatten();
     // An older attempt does not take the place of one that was removed.
-    let previous =
-        previous.filter(|one| one.container.attempt.saturating_add(1) >= latest.container.attempt);
+    let previous = previous.filter(|container| {
+        container.container.attempt.saturating_add(1) >= latest.container.attempt
+    });
     let dead = waiting.as_ref().map_or(previous, |_| Some(latest));
     let last_state = last_state(inputs, latest, dead);
     let ready = match part.role {

@@ -53,7 +53,7 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
     if has_failed_init(inputs.pod, inputs.observed) {
         return ("Failed", Cause::default());
     }
-    let mains = || reported.iter().filter(|one| one.role == Role::Main);
+    let mains = || reported.iter().filter(|report| report.role == Role::Main);
     let was_started = |container: &ContainerReport| {
         container.status.container_id.is_some() || container.exit_code().is_some()
     };
@@ -64,7 +64,7 @@ pub(super) fn of(inputs: &StatusInputs<'_>, reported: &[ContainerReport]) -> (&'
         container.exit_code().is_some() && !container.is_running() && !container.awaits_restart
     };
     // The pod stays `Running` until its sidecars have stopped too, since they share its grace period.
-    let serves = |one: &ContainerReport| one.role == Role::Sidecar && one.is_running();
+    let serves = |report: &ContainerReport| report.role == Role::Sidecar && report.is_running();
     if !mains().all(ended) || reported.iter().any(serves) {
         return ("Running", Cause::default());
     }

@@ -373,7 +373,7 @@ fn a_pod_is_ready_once_all_its_gates_are_true() {
         let pod = pod(spec.clone(), json!({"conditions": others}));
         let status = reported(&pod, &observed(exists), &Failures::default());
         let mut conditions = status.conditions.into_iter().flatten();
-        let ready = conditions.find(|one| one.type_ == "Ready").expect("always there");
+        let ready = conditions.find(|condition| condition.type_ == "Ready").expect("always there");
         let text = |text: Option<String>| text.unwrap_or_default();
         let said = format!("{} {} {}", ready.status, text(ready.reason), text(ready.message));
         assert_eq!(said, expected, "{others:?} {exists}");
@@ -462,8 +462,10 @@ fn a_resize_is_shown_until_the_container_has_what_it_asks_for() {
             .as_array()
             .expect("a list")
             .iter()
-            .filter(|one| one["type"].as_str().expect("a type").contains("Resize"))
-            .map(|one| format!("{} {} {}", one["type"], one["reason"], one["message"]));
+            .filter(|condition| condition["type"].as_str().expect("a type").contains("Resize"))
+            .map(|condition| {
+                format!("{} {} {}", condition["type"], condition["reason"], condition["message"])
+            });
         let container = &status["containerStatuses"][0];
         let (has, granted) =
             (&container["resources"]["limits"]["cpu"], &container["allocatedResources"]["cpu"]);
@@ -512,7 +514,8 @@ fn the_status_and_the_agents_conditions_name_the_observed_generation() {
         let status = reported(&pod, &observed("sb0 a0+"), &Failures::default());
         assert_eq!(patch("u", &status)["status"]["observedGeneration"], generation);
         let conditions = status.conditions.iter().flatten();
-        let seen: Vec<_> = conditions.filter_map(|one| one.observed_generation).collect();
+        let seen: Vec<_> =
+            conditions.filter_map(|condition| condition.observed_generation).collect();
         assert_eq!(seen, [1, generation, generation, generation, generation]);
         pod.wire.status = Some(status);
     }

@@ -29,8 +29,8 @@ impl PodServices {
                 continue;
             }
             let owned = || (self.volumes.clone(), Arc::clone(pod), volume.clone());
-            let (volumes, of, one) = owned();
-            let claimed = match on_disk(move || volumes.claimed(&of, &one)).await {
+            let (volumes, of, other) = owned();
+            let claimed = match on_disk(move || volumes.claimed(&of, &other)).await {
                 Ok(Some(known)) => known,
                 Ok(None) | Err(_) => self.await_claim(pod, volume).await?,
             };
@@ -41,8 +41,8 @@ impl PodServices {
             }
             self.mount_replicated(pod, volume, &claimed).await?;
             let space = self.runtime.mount_space().await?;
-            let (volumes, of, one) = owned();
-            let attached = on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await;
+            let (volumes, of, candidate) = owned();
+            let attached = on_disk(move || volumes.attach(&of, &candidate, &claimed, &space)).await;
             if let Err(ActionError::Failed(_, Some(Fault::DataUnusable { .. }), why)) = &attached {
                 return Err(unusable(pod, volume, why));
             }
@@ -60,8 +60,8 @@ impl PodServices {
             if claim_name(pod, volume).is_none() {
                 continue;
             }
-            let (volumes, of, one) = (self.volumes.clone(), Arc::clone(pod), volume.clone());
-            if let Ok(Some(claimed)) = on_disk(move || volumes.claimed(&of, &one)).await
+            let (volumes, of, other) = (self.volumes.clone(), Arc::clone(pod), volume.clone());
+            if let Ok(Some(claimed)) = on_disk(move || volumes.claimed(&of, &other)).await
                 && !self.mount_replicated(pod, volume, &claimed).await?
             {
                 // The sandbox was removed with the failed mount.
@@ -138,7 +138,7 @@ impl PodServices {
         }
         let resolved = ResolvedVolume::read(wire, PersistentVolume::of(&found));
         // The placement decides where a replicated volume can be opened.
-        if let Some(resolved) = resolved.clone().filter(|one| one.replicated().is_some()) {
+        if let Some(resolved) = resolved.clone().filter(|volume| volume.replicated().is_some()) {
             return Ok(resolved);
         }
         let key = Key::cluster(Kind::Node, &self.node.node);

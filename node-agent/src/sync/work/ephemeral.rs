@@ -26,7 +26,7 @@ impl PodWorker {
             .iter()
             .flatten()
             .enumerate()
-            .find(|(_, one)| one.name == wire.name)
+            .find(|(_, container)| container.name == wire.name)
         else {
             return Ok(());
         };
@@ -41,7 +41,8 @@ impl PodWorker {
             return Err(ActionError::failed(FailureKind::Config, why));
         }
         if let (Some(name), Shared::Nothing) = (&own.target_container_name, &spec.processes) {
-            let Some(target) = self.observed.latest(name).filter(|one| is_running(one)) else {
+            let Some(target) = self.observed.latest(name).filter(|container| is_running(container))
+            else {
                 let why = format!("the target container {name:?} is not running");
                 return Err(ActionError::failed(FailureKind::Config, why));
             };

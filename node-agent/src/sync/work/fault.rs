@@ -15,7 +15,7 @@ pub(super) fn of_step(
     of_error: Option<Fault>,
 ) -> Option<Fault> {
     // The agent's own files, such as `hosts`, fail like volumes.
-    let is_own_file = matches!(&of_error, Some(Fault::Mount { volume }) if pod.volumes().all(|one| one.name != *volume));
+    let is_own_file = matches!(&of_error, Some(Fault::Mount { volume }) if pod.volumes().all(|own| own.name != *volume));
     let general = match kind {
         FailureKind::Image => Some(Fault::Pull(PullFault::Other)),
         FailureKind::Sandbox

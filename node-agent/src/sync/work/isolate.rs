@@ -61,6 +61,8 @@ impl PodWorker {
     fn has_begun(&self) -> bool {
         let sandbox = self.observed.sandbox().map(|sandbox| &sandbox.id);
         let mut all = self.observed.all();
-        all.any(|one| Some(&one.sandbox) == sandbox && one.state != ContainerState::Created)
+        all.any(|container| {
+            Some(&container.sandbox) == sandbox && container.state != ContainerState::Created
+        })
     }
 }

@@ -58,8 +58,8 @@ impl PodWorker {
             .await?
             .containers
             .into_iter()
-            .filter(|one| !matches!(one.state, ContainerState::Exited { .. }));
-        let taken: Vec<Device> = holders.flat_map(|one| one.devices).collect();
+            .filter(|container| !matches!(container.state, ContainerState::Exited { .. }));
+        let taken: Vec<Device> = holders.flat_map(|container| container.devices).collect();
         let devices = devices::choose(&policy.grants.devices, &taken, &wanted)
             .map_err(|why| ActionError::failed(FailureKind::Create, why))?;
         Ok(DeviceAllocation { devices, _lock: Some(lock) })

@@ -35,7 +35,7 @@ impl PodWorker {
         let spec = pod.spec();
         let is_foreign = spec.os.as_ref().is_some_and(|os| os.name != "linux");
         let of_field = if is_foreign { Rejection::OperatingSystem } else { Rejection::Field };
-        let unmet = pod.unmet.iter().filter(|one| !one.path.starts_with(ephemeral::FIELD));
+        let unmet = pod.unmet.iter().filter(|unmet| !unmet.path.starts_with(ephemeral::FIELD));
         let (rejections, messages): (Vec<Rejection>, Vec<String>) = unmet
             .map(ToString::to_string)
             .chain(compose::Options::read(&pod.wire).err())

@@ -109,14 +109,14 @@ pub(super) fn newest<'a>(
     at: Option<Millis>,
 ) -> Result<&'a Backup, DataFailure> {
     let is_all = matches!(scope, Scope::All);
-    let fits = |one: &&Backup| {
-        scope.is_in(one)
-            && at.is_none_or(|at| Millis::parse(&one.ended).is_some_and(|ended| ended <= at))
-            && schedule.is_none_or(|name| one.schedule == name)
+    let fits = |backup: &&Backup| {
+        scope.is_in(backup)
+            && at.is_none_or(|at| Millis::parse(&backup.ended).is_some_and(|ended| ended <= at))
+            && schedule.is_none_or(|name| backup.schedule == name)
     };
-    let origin = |one: &'a Backup| (&one.cluster, is_all.then_some(&one.schedule));
+    let origin = |backup: &'a Backup| (&backup.cluster, is_all.then_some(&backup.schedule));
     let latest: BTreeMap<_, _> =
-        catalog.items.iter().filter(fits).map(|one| (origin(one), one)).collect();
+        catalog.items.iter().filter(fits).map(|backup| (origin(backup), backup)).collect();
     match latest.into_values().collect::<Vec<_>>().as_slice() {
         [only] => Ok(only),
         [] => {
@@ -125,10 +125,13 @@ pub(super) fn newest<'a>(
             Err(DataFailure::NoBackup(whose + &when, scope.describe()))
         }
         several => {
-            let describe = |one: &&Backup| {
-                let cluster =
-                    if one.cluster == catalog.cluster { "this cluster" } else { &one.cluster };
-                format!("{} (schedule {} of {cluster})", one.id, one.schedule)
+            let describe = |backup: &&Backup| {
+                let cluster = if backup.cluster == catalog.cluster {
+                    "this cluster"
+                } else {
+                    &backup.cluster
+                };
+                format!("{} (schedule {} of {cluster})", backup.id, backup.schedule)
             };
             let choices = several.iter().map(describe).collect::<Vec<_>>().join(", ");
             Err(DataFailure::SeveralSources(choices))
@@ -138,8 +141,8 @@ pub(super) fn newest<'a>(
 
 /// The newest backup, up to `chosen` and of the same cluster, that has a claim's data.
 pub(super) fn source_of<'a>(all: &'a [Backup], chosen: &Backup, claim: &str) -> Option<&'a Backup> {
-    let mut earlier = all.iter().rev().skip_while(|one| one.id != chosen.id);
-    earlier.find(|one| one.cluster == chosen.cluster && one.data_of(claim).is_some())
+    let mut earlier = all.iter().rev().skip_while(|backup| backup.id != chosen.id);
+    earlier.find(|backup| backup.cluster == chosen.cluster && backup.data_of(claim).is_some())
 }
 
 /// Completes the mapping from the backup's nodes to `usable` ones. Claims that shared a node still do, because one pod

@@ -202,13 +202,13 @@ impl Confinement<'_> {
                 }
             }
             Value::String(text) => *text = renamed(text),
-            Value::Array(all) => all.iter_mut().for_each(|one| self.redirect_value(kind, one)),
+            Value::Array(all) => all.iter_mut().for_each(|item| self.redirect_value(kind, item)),
             Value::Object(all) => {
                 if let Some(name) = all.get_mut(NAMESPACE_LABEL).filter(|name| **name == **original)
                 {
                     *name = json!(new);
                 }
-                all.values_mut().for_each(|one| self.redirect_value(kind, one));
+                all.values_mut().for_each(|item| self.redirect_value(kind, item));
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
@@ -232,7 +232,7 @@ impl Confinement<'_> {
 /// A finalizer's controller could keep the clone from expiring, or clean up what the original uses.
 fn remove_finalizers(object: &mut Value) {
     if let Some(Value::Array(all)) = object.pointer_mut("/metadata/finalizers") {
-        all.retain(|one| one == "kubernetes.io/pvc-protection");
+        all.retain(|finalizer| finalizer == "kubernetes.io/pvc-protection");
     }
 }
 
@@ -242,7 +242,7 @@ fn confine_pod(spec: &mut skiff_objects::PodSpec) {
     spec.remove_preemption_policy();
     spec.set_priority_class_name(NAME);
     let volumes = spec.volumes_mut().iter_mut();
-    for volume in volumes.filter(|one| one.ephemeral().has_volume_claim_template()) {
+    for volume in volumes.filter(|volume| volume.ephemeral().has_volume_claim_template()) {
         make_local(volume.ephemeral_mut().volume_claim_template_mut());
     }
 }

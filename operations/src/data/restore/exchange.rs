@@ -111,19 +111,19 @@ impl Restore<'_> {
     pub(super) async fn switch_staged(&mut self) -> Result<(), Error> {
         let staged = std::mem::take(&mut self.staged);
         let namespaces: BTreeSet<_> =
-            staged.iter().map(|one| one.claim.namespace.clone()).collect();
+            staged.iter().map(|staged| staged.claim.namespace.clone()).collect();
         let mut all = Vec::new();
         for namespace in namespaces {
             let mut exchange = Exchange { namespace: namespace.to_string(), ..Exchange::default() };
             if let Scope::Project { name, .. } = self.scope {
                 exchange.project = Some(name.clone());
             }
-            for one in staged.iter().filter(|one| one.claim.namespace == namespace) {
-                exchange.copies.insert(one.claim.name.to_string(), one.held.clone());
+            for staged in staged.iter().filter(|staged| staged.claim.namespace == namespace) {
+                exchange.copies.insert(staged.claim.name.to_string(), staged.held.clone());
             }
             all.push((namespace, self.session.exchange(exchange).await?));
         }
-        self.report.claims.extend(staged.into_iter().map(|one| one.filled));
+        self.report.claims.extend(staged.into_iter().map(|staged| staged.filled));
         self.settle_staged().await?;
         self.save().await?;
         for (namespace, replaced) in all {

@@ -149,7 +149,7 @@ impl Restore<'_> {
         let key = &item.key;
         if matches!(item.stage, Stage::Custom | Stage::Workload)
             && let Some(blocker) =
-                written.blockers.iter().find(|one| one.namespace == key.namespace)
+                written.blockers.iter().find(|blocker| blocker.namespace == key.namespace)
         {
             return Err(DataFailure::Blocked(label(blocker)).into());
         }
@@ -228,7 +228,7 @@ impl Restore<'_> {
             let endpoints: Endpoints = self.client.get_opt(&key).await?.unwrap_or_default();
             let service = Key { kind: Kind::Service, ..key };
             let found: Service = self.client.get_opt(&service).await?.unwrap_or_default();
-            let is_ready = endpoints.subsets().iter().any(|one| !one.addresses().is_empty());
+            let is_ready = endpoints.subsets().iter().any(|subset| !subset.addresses().is_empty());
             if !is_ready && found.spec().type_() != "ExternalName" {
                 return Err(DataFailure::NoBackend(label(&service)).into());
             }

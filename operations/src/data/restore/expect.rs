@@ -111,12 +111,13 @@ pub(super) fn of(
 
 impl Expectation {
     fn add_claim(&mut self, name: &str, workloads: &[Workload<'_>]) -> Result<(), DrillFailure> {
-        let users: Vec<_> = workloads.iter().filter(|one| one.claims.contains(name)).collect();
-        let running = users.iter().filter(|one| one.role == Role::Runs);
-        let openers: Vec<_> = running.map(|one| one.key.clone()).collect();
+        let users: Vec<_> =
+            workloads.iter().filter(|workload| workload.claims.contains(name)).collect();
+        let running = users.iter().filter(|workload| workload.role == Role::Runs);
+        let openers: Vec<_> = running.map(|workload| workload.key.clone()).collect();
         if !openers.is_empty() {
             self.openers.push(openers);
-        } else if !users.is_empty() && users.iter().all(|one| one.role == Role::Job) {
+        } else if !users.is_empty() && users.iter().all(|workload| workload.role == Role::Job) {
             self.untested.push(format!("claim {name}, which only a job uses"));
         } else {
             return Err(DrillFailure::Unopened(name.to_owned()));

@@ -70,7 +70,7 @@ impl Restore<'_> {
                 Ok(())
             };
         }
-        let planned: Vec<_> = plan.items.iter().map(|one| &one.key).collect();
+        let planned: Vec<_> = plan.items.iter().map(|item| &item.key).collect();
         check_users(self.session, key, self.args.restarts_pods, &planned).await
     }
 

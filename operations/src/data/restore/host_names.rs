@@ -23,12 +23,12 @@ impl Restore<'_> {
             all = at_the_time(objects);
             let everything = skiff_client::ListOptions::default();
             let today = self.client.list::<Namespace>(Kind::Namespace, None, &everything).await?;
-            let owners = Owners::read(today.items.iter().map(|one| &one.metadata));
+            let owners = Owners::read(today.items.iter().map(|namespace| &namespace.metadata));
             all.extend(owners.all().clone());
         }
-        for namespace in objects.iter_mut().filter(|one| is(one, Kind::Namespace)) {
+        for namespace in objects.iter_mut().filter(|object| is(object, Kind::Namespace)) {
             let mut own = all.clone();
-            own.retain(|_, one| one.owner == json::name(namespace));
+            own.retain(|_, ownership| ownership.owner == json::name(namespace));
             set(namespace, encode(&own));
         }
         Ok(())
@@ -40,17 +40,17 @@ fn is(object: &Value, kind: Kind) -> bool {
 }
 
 fn all_of<T: WireType>(objects: &[Value], kind: Kind) -> Vec<T> {
-    let chosen = objects.iter().filter(|one| is(one, kind));
-    chosen.filter_map(|one| skiff_api::typed(one).ok()).collect()
+    let chosen = objects.iter().filter(|object| is(object, kind));
+    chosen.filter_map(|object| skiff_api::typed(object).ok()).collect()
 }
 
 /// The record of a backup. One of Skiff 0.2.0 has none, so the names that several namespaces use are found from its
 /// Ingresses. Otherwise, the order of the restore would decide their owners.
 fn at_the_time(objects: &[Value]) -> Record {
     let namespaces = all_of::<Namespace>(objects, Kind::Namespace);
-    let recorded = Owners::read(namespaces.iter().map(|one| &one.metadata));
+    let recorded = Owners::read(namespaces.iter().map(|namespace| &namespace.metadata));
     let mut ingresses = all_of::<Ingress>(objects, Kind::Ingress);
-    ingresses.sort_by_key(|one| one.metadata.creation_timestamp.clone());
+    ingresses.sort_by_key(|ingress| ingress.metadata.creation_timestamp.clone());
     let mut adopted = recorded.clone();
     adopted.adopt(&ingresses);
     let mut contested = BTreeSet::new();

@@ -34,8 +34,8 @@ fn never_pulled(item: &Item<'_>) -> Vec<String> {
 fn unsaved_of(source: &RestoreSource, plan: &Plan<'_>, loaded: &BTreeSet<String>) -> Vec<Unsaved> {
     let mut images = loaded.clone();
     images.extend(plan.items.iter().flat_map(never_pulled));
-    let named = source.backup.unsaved.iter().filter(|one| one.what == What::Image);
-    images.extend(named.map(|one| one.name.clone()));
+    let named = source.backup.unsaved.iter().filter(|unsaved| unsaved.what == What::Image);
+    images.extend(named.map(|unsaved| unsaved.name.clone()));
     let listed = if source.backup.images.is_some() { source.list.get("images") } else { None };
     let saved = listed.and_then(|listed| Vec::<Record>::deserialize(listed).ok());
     for record in saved.unwrap_or_default() {
@@ -64,20 +64,21 @@ impl Restore<'_> {
         let held = catalog.iter().filter(|entry| !entry.nodes.is_empty());
         let loaded: BTreeSet<_> = held.map(|entry| entry.record.canonical()).collect();
         let unsaved = unsaved_of(source, plan, &loaded);
-        if let Some(drill) = self.clone.filter(|one| one.purpose == Purpose::Drill) {
+        if let Some(drill) = self.clone.filter(|confinement| confinement.purpose == Purpose::Drill)
+        {
             let namespace = &drill.args.original;
             clone::check_complete(&source.backup, namespace)?;
             let expected = expect::of(&source.backup, namespace, &plan.items, &unsaved);
             self.report.expectation = expected.map_err(DataFailure::Drill)?;
             return Ok(());
         }
-        for one in unsaved {
-            let effect = match one.what {
-                What::Image if loaded.contains(&one.name) => continue,
+        for unsaved in unsaved {
+            let effect = match unsaved.what {
+                What::Image if loaded.contains(&unsaved.name) => continue,
                 What::Image => "its pods CANNOT START until you load or deploy that image",
                 What::HostPath | What::Nfs => "its pods get what is there now",
             };
-            let warning = format!("the backup lacks {one}, so {effect}");
+            let warning = format!("the backup lacks {unsaved}, so {effect}");
             self.session.warn(&warning);
             self.report.unsaved.push(warning);
         }

@@ -127,12 +127,12 @@ pub(super) fn kind_of(object: &Value, definitions: &[&Value]) -> Option<Kind> {
     let name = object.kind();
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     Kind::in_group(group, name).or_else(|| {
-        let defines = |one: &&CustomResourceDefinition| {
-            one.spec().group() == group && one.spec().names().kind() == name
+        let defines = |definition: &&CustomResourceDefinition| {
+            definition.spec().group() == group && definition.spec().names().kind() == name
         };
         let plural = definitions
             .iter()
-            .map(|one| CustomResourceDefinition::of(one))
+            .map(|definition| CustomResourceDefinition::of(definition))
             .find(defines)?
             .spec()
             .names()
@@ -173,8 +173,8 @@ impl<'a> Inputs<'a> {
         let all = self.index(&mut plan);
         let selected = all.iter().filter(|(key, object)| self.covers(key, object));
         let needed: BTreeSet<Key> = selected.flat_map(|(key, object)| needs(key, object)).collect();
-        for (old, &original) in all.iter().filter(|(key, one)| {
-            self.covers(key, one) || needed.contains(key) || self.is_record(key, one)
+        for (old, &original) in all.iter().filter(|(key, object)| {
+            self.covers(key, object) || needed.contains(key) || self.is_record(key, object)
         }) {
             if old.kind == Kind::PersistentVolume
                 && (is_managed(PersistentVolume::of(original)) || self.scope.is_renamed())
@@ -239,8 +239,11 @@ impl<'a> Inputs<'a> {
     }
 
     fn index(&self, plan: &mut Plan<'_>) -> BTreeMap<Key, &'a Value> {
-        let definitions: Vec<_> =
-            self.objects.iter().filter(|one| one.kind() == "CustomResourceDefinition").collect();
+        let definitions: Vec<_> = self
+            .objects
+            .iter()
+            .filter(|object| object.kind() == "CustomResourceDefinition")
+            .collect();
         let mut all = BTreeMap::new();
         for object in self.objects {
             match kind_of(object, &definitions).filter(|kind| rewrite::is_well_formed(*kind, object)) {
@@ -345,7 +348,7 @@ pub(super) fn backends(item: &Item<'_>) -> Vec<Key> {
     let webhooks = WebhookConfiguration::of(&item.object)
         .webhooks()
         .iter()
-        .map(|one| one.client_config().service());
+        .map(|webhook| webhook.client_config().service());
     let services = webhooks.chain([APIService::of(&item.object).spec().service()]);
     services
         .filter(|service| item.stage == Stage::Admission && service.is_object())

@@ -58,7 +58,7 @@ impl Report {
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let mut lines: Vec<_> =
-            self.images.iter().map(|one| format!("image {one} restored")).collect();
+            self.images.iter().map(|image| format!("image {image} restored")).collect();
         for (objects, verb) in [(&self.created, "created"), (&self.replaced, "replaced")] {
             lines.extend(objects.iter().map(|object| format!("{object} {verb}")));
         }
@@ -72,7 +72,7 @@ impl Report {
                 previous.unwrap_or_default()
             ));
         }
-        lines.extend(self.restarted.iter().map(|one| format!("{one} ready")));
+        lines.extend(self.restarted.iter().map(|workload| format!("{workload} ready")));
         lines.push(format!(
             "Objects: {} created, {} replaced, {} existed and are unchanged. Claims filled: {}",
             self.created.len(),

@@ -106,7 +106,7 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
         }
         Kind::RoleBinding => {
             let subjects = RoleBinding::of_mut(&mut object).subjects_mut().iter_mut();
-            for subject in subjects.filter(|one| one.namespace() == &*old.namespace) {
+            for subject in subjects.filter(|subject| subject.namespace() == &*old.namespace) {
                 subject.set_namespace(&*new.namespace);
             }
         }
@@ -118,7 +118,7 @@ pub(super) fn for_creation(old: &Key, new: &Key, original: &Value) -> Value {
             spec.remove_ephemeral_containers();
             spec.remove_priority();
             spec.remove_overhead();
-            if !spec.volumes().iter().any(|one| one.has_host_path()) {
+            if !spec.volumes().iter().any(|volume| volume.has_host_path()) {
                 spec.remove_node_name();
             }
         }
@@ -198,13 +198,13 @@ pub(super) fn replacement(
     let mut new = object.clone();
     let meta = live.metadata();
     remove(&mut new, ANNOTATIONS, &[UNFINISHED]);
-    let has_settings = |one: &Value| {
-        let one = ServiceAccount::of(one);
-        let mut labels = one.metadata().labels().entries();
+    let has_settings = |section: &Value| {
+        let account = ServiceAccount::of(section);
+        let mut labels = account.metadata().labels().entries();
         labels.any(|(key, _)| key != "kubernetes.io/metadata.name")
-            || one.metadata().annotations().entries().any(|(key, _)| key != HOST_NAMES)
-            || !one.image_pull_secrets().is_empty()
-            || one.has_automount_service_account_token()
+            || account.metadata().annotations().entries().any(|(key, _)| key != HOST_NAMES)
+            || !account.image_pull_secrets().is_empty()
+            || account.has_automount_service_account_token()
     };
     let is_replaced = match (key.kind, &*key.name) {
         // The claim of a retained volume has a new UID.
@@ -248,11 +248,11 @@ pub(super) fn completion(kind: Kind, original: &Value, uids: &BTreeMap<String, S
         Some(owner.0)
     });
     let managers =
-        original.metadata().managed_fields().iter().filter(|one| one.subresource() != "status");
+        original.metadata().managed_fields().iter().filter(|entry| entry.subresource() != "status");
     let mut patch = json!({"metadata": {"annotations": {UNFINISHED: null}}});
     for (field, list) in [
         ("ownerReferences", owners.into_iter().collect::<Vec<_>>()),
-        ("managedFields", managers.map(|one| one.0.clone()).collect()),
+        ("managedFields", managers.map(|entry| entry.0.clone()).collect()),
     ] {
         if !list.is_empty() {
             patch.metadata_mut()[field] = list.into();

@@ -49,7 +49,8 @@ fn the_newest_backup_with_the_scope_is_chosen() {
         }
     }
     let source = |index| {
-        choose::source_of(&catalog.items, &catalog.items[index], "shop/db").map(|one| &*one.id)
+        choose::source_of(&catalog.items, &catalog.items[index], "shop/db")
+            .map(|backup| &*backup.id)
     };
     assert_eq!([1, 3].map(source), [Some("1"), None]);
 }

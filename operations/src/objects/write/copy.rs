@@ -56,7 +56,7 @@ pub(super) fn claim_alternatives(applied: &mut Value, wanted: &Value, live: &Val
     };
     let find = |object: &Value, name: Option<&Value>| {
         let all = object.pointer(VARIABLES)?.as_array()?;
-        all.iter().find(|one| one.get("name") == name).cloned()
+        all.iter().find(|item| item.get("name") == name).cloned()
     };
     for variable in own {
         let name = variable.get("name");

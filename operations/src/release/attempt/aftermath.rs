@@ -112,14 +112,14 @@ impl Failure {
 impl Attempt {
     pub(super) fn failure(&self, error: Error, aftermath: Aftermath) -> Box<Failure> {
         let all = self.release.migrations.iter();
-        let applied = all.filter(|one| one.succeeded != Some(false));
+        let applied = all.filter(|migration| migration.succeeded != Some(false));
         let project = self.project();
-        let number = self.basis.record.current().map_or(0, |one| one.number);
+        let number = self.basis.record.current().map_or(0, |release| release.number);
         Box::new(Failure {
             number: self.release.number,
             error,
             aftermath,
-            migrations: applied.map(|one| one.name.clone()).collect(),
+            migrations: applied.map(|migration| migration.name.clone()).collect(),
             rollback: format!(
                 "skiff rollback {number} -p {} -n {}",
                 project.name, project.namespace
@@ -138,7 +138,7 @@ impl Attempt {
         }
         let is_replaced =
             matches!(&error, Error::Service { fault, .. } if *fault == Fault::Replaced);
-        let former = self.basis.record.current().map(|one| one.number);
+        let former = self.basis.record.current().map(|release| release.number);
         let has_migrated = !self.release.migrations.is_empty();
         let aftermath = match former.filter(|_| !self.basis.is_down()) {
             _ if is_replaced => Aftermath::Unknown,

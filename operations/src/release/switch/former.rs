@@ -19,7 +19,7 @@ impl<'a> Switch<'a> {
     fn recorded_answer(&self, service: &Service) -> Option<Grade> {
         let answers =
             self.observed.all_pods(&service.name).filter_map(crate::release::view::answer);
-        let grades = answers.filter(|one| one.has_passed).map(|one| one.grade);
+        let grades = answers.filter(|answer| answer.has_passed).map(|answer| answer.grade);
         grades.filter(|grade| *grade != Grade::HealthCheck).max()
     }
 
@@ -39,7 +39,8 @@ impl<'a> Switch<'a> {
         known: Grade,
     ) -> Grade {
         let mut all = self.target.services.iter();
-        let migrates = all.any(|one| one.role != Role::Lasting && one.starts_pods(&self.live));
+        let migrates =
+            all.any(|service| service.role != Role::Lasting && service.starts_pods(&self.live));
         if !migrates || self.recorded_answer(service) == Some(Grade::NoAnswer) {
             return Grade::NoAnswer;
         }
@@ -63,7 +64,7 @@ impl<'a> Switch<'a> {
             let now = self.current_answer(service).await;
             let problem = self.project.route_problem(&service.ingress()?.key).await;
             if (now != Grade::NoAnswer && !now.may_replace(*before))
-                || problem.is_some_and(|one| one.cause == Cause::RouteFailing)
+                || problem.is_some_and(|problem| problem.cause == Cause::RouteFailing)
             {
                 return Some(name.to_owned());
             }
@@ -73,11 +74,11 @@ impl<'a> Switch<'a> {
 
     /// The services whose former version was stopped for a new one.
     pub(in crate::release) fn stopped(&self) -> Vec<String> {
-        let stopped = self.target.services.iter().filter(|one| {
-            self.judge.replaced.contains(&one.name)
-                && !self.pending.contains_key(one.name.as_str())
-                && !one.starts_first()
+        let stopped = self.target.services.iter().filter(|service| {
+            self.judge.replaced.contains(&service.name)
+                && !self.pending.contains_key(service.name.as_str())
+                && !service.starts_first()
         });
-        stopped.map(|one| one.name.clone()).collect()
+        stopped.map(|service| service.name.clone()).collect()
     }
 }

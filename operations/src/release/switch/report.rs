@@ -59,7 +59,7 @@ impl Switch<'_> {
                 continue;
             };
             let problem = blocking::first(&self.project.client, &workload.key).await;
-            let problem = problem.filter(|one| one.is_alarming());
+            let problem = problem.filter(|problem| problem.is_alarming());
             let was_suspect = self.reports.suspects.remove(name);
             self.reports.suspects.extend(problem.as_ref().map(|_| name.clone()));
             let Some(problem) = problem.filter(|_| was_suspect) else {
@@ -123,13 +123,13 @@ impl Switch<'_> {
             Fault::BadAnswer(_) | Fault::Restarted | Fault::Replaced => None,
             Fault::Reported(_) | Fault::KeepsExiting | Fault::Timeout(..) => service.workload(),
         };
-        let subject = subject.map(|one| &one.key);
+        let subject = subject.map(|desired| &desired.key);
         let pod = self.observed.worst_pod(&service.name);
         // An old pod can delay a release, but is never why the new version exits.
         let own = self.observed.pods(&service.name);
         let is_own = |name: &String| own.iter().any(|pod| pod.metadata().name() == name);
         let is_relevant = |problem: &Problem| {
-            let mut pods = problem.chain.iter().filter(|one| one.kind == "Pod");
+            let mut pods = problem.chain.iter().filter(|reference| reference.kind == "Pod");
             fault != Fault::KeepsExiting || pods.all(|pod| is_own(&pod.name))
         };
         let diagnosis = self.project.diagnose(subject, pod, &is_relevant).await;

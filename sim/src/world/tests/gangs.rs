@@ -92,7 +92,7 @@ fn two_teams(seed: u64) -> World {
     let state = world.state();
     let deletions = state
         .list(Kind::Deployment, None)
-        .map(|one| Call::Delete { key: one.key().clone(), at_once: None });
+        .map(|deployment| Call::Delete { key: deployment.key().clone(), at_once: None });
     world.settle(deletions.chain(team("small")).chain(team("large")).collect());
     world
 }

@@ -21,7 +21,9 @@ const MB_PER_MIB: f64 = 1.048_576;
 
 pub(super) fn samples(machines: &Machines, all: &[Contestant]) -> Vec<Sample> {
     let mut samples = measure(machines, all, "empty");
-    let deploy = |one: &Contestant| one.deploy_and_settle(machines, REPLICAS_EACH * MACHINES_EACH);
+    let deploy = |contestant: &Contestant| {
+        contestant.deploy_and_settle(machines, REPLICAS_EACH * MACHINES_EACH)
+    };
     let services: Vec<_> = all.iter().map(deploy).collect();
     samples.extend(measure(machines, all, &format!("{REPLICAS_EACH} replicas a machine")));
     for (contestant, census) in all.iter().zip(&services) {

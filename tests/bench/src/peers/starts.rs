@@ -21,7 +21,7 @@ pub(super) fn samples(machines: &Machines, all: &[Contestant]) -> Vec<Sample> {
         let turns = all.iter().cycle().take(ROUNDS * all.len());
         samples.extend(turns.map(|contestant| start(machines, contestant, replicas)));
     }
-    samples.extend(all.iter().flat_map(|one| update_and_crash(machines, one)));
+    samples.extend(all.iter().flat_map(|contestant| update_and_crash(machines, contestant)));
     samples
 }
 

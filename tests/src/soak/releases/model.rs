@@ -158,7 +158,7 @@ impl Model {
     /// The step that must come first, so that this one has a known result.
     pub(super) fn preparation(&self, step: Step) -> Option<Step> {
         let good = Step::Release(Change::Good);
-        let is_recent = |one: &Release| self.last_number - one.after < ROLLBACK_AGE_MAX;
+        let is_recent = |release: &Release| self.last_number - release.after < ROLLBACK_AGE_MAX;
         let has_previous = self.history.iter().rev().nth(1).is_some_and(is_recent);
         let is_reaction = matches!(step, Step::Up | Step::Variable | Step::ForgottenNamespace);
         match (step, self.standing) {
@@ -218,7 +218,7 @@ impl Model {
             self.released.insert((Namespace::Staging, copied));
         }
         if step.change() == Change::SlowBoot {
-            self.slow.extend(programs.iter().map(|one| one.version));
+            self.slow.extend(programs.iter().map(|program| program.version));
         }
         self.may_lose_orders |=
             step.change() == Change::DestructiveMigration || matches!(step, Step::DataBack(_));
@@ -262,12 +262,12 @@ impl Model {
         record
             .items
             .iter()
-            .filter(|one| one.number > self.last_number && one.action != Action::Adopted)
+            .filter(|entry| entry.number > self.last_number && entry.action != Action::Adopted)
     }
 
     fn has_taken_effect(&self, ending: Ending, record: &Record) -> bool {
         let mut entries = self.new_entries(record);
-        let has_succeeded = entries.any(|one| one.outcome == Outcome::Succeeded);
+        let has_succeeded = entries.any(|entry| entry.outcome == Outcome::Succeeded);
         ending.is_success()
             || ending == Ending::FailedAfterRelease
             || (ending == Ending::Killed && has_succeeded)
@@ -323,7 +323,7 @@ impl Model {
         let mut programs: Vec<_> = effective.map(|(program, _)| *program).collect();
         programs.sort_by_key(|program| {
             let mut entries = self.new_entries(record);
-            entries.position(|one| one.source.version == Some(program.version))
+            entries.position(|entry| entry.source.version == Some(program.version))
         });
         programs
     }
@@ -377,7 +377,7 @@ impl Model {
             return self.settle(Standing::Current);
         }
         let former = self.history.iter().rev().nth(1).copied();
-        self.leftovers.extend(former.iter().flat_map(|one| [one.web, one.worker]));
+        self.leftovers.extend(former.iter().flat_map(|release| [release.web, release.worker]));
         self.standing = Standing::Unfinished;
         self.may_fail = true;
         self.repair = Some(Step::DataBack(None));
@@ -419,7 +419,7 @@ impl Model {
                 self.history.iter().chain(self.undo.iter().flat_map(|(history, _)| history));
             let returns = known
                 .filter(|_| matches!(step, Step::Undo | Step::Rollback))
-                .flat_map(|one| [one.web, one.worker]);
+                .flat_map(|release| [release.web, release.worker]);
             self.leftovers.extend(returns.chain(intent.programs.clone()));
         }
         if state == State::Current {
@@ -444,8 +444,8 @@ impl Model {
     /// Notes what a step that has passed has used up.
     fn account(&mut self, report: &Report, seen: &Observation) {
         let entries = seen.record.items.iter();
-        self.last_number = entries.map(|one| one.number).max().unwrap_or_default();
-        for process in seen.starts.iter().filter(|one| one.role == Role::Migrate) {
+        self.last_number = entries.map(|entry| entry.number).max().unwrap_or_default();
+        for process in seen.starts.iter().filter(|start| start.role == Role::Migrate) {
             let key = (process.namespace, process.program.version);
             self.migrations.entry(key).and_modify(|left| *left -= 1);
         }

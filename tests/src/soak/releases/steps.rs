@@ -182,7 +182,7 @@ pub(super) fn random(seed: u64) -> impl Iterator<Item = Turn> {
         let group = usize::from(STEPS_PER_FAULT);
         let chosen = draw(seed, "disturbed", index / group, STEPS_PER_FAULT);
         let fault = (index % group == usize::from(chosen)).then(|| faults.next());
-        let disturbance = fault.flatten().map(|one| disturbance(seed, index, one));
+        let disturbance = fault.flatten().map(|fault| disturbance(seed, index, fault));
         Turn { step, disturbance }
     })
 }

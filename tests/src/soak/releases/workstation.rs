@@ -154,7 +154,7 @@ impl Workstation {
             self.shell("", clone).ok();
         }
         let line = self.line(intent);
-        checkouts.into_iter().map(|one| (one, line.clone())).collect()
+        checkouts.into_iter().map(|checkout| (checkout, line.clone())).collect()
     }
 
     fn line(&self, intent: &Intent) -> String {
@@ -190,7 +190,7 @@ impl Workstation {
             program.setting.0
         );
         self.shell(checkout, &script).ok();
-        if !self.commits.values().any(|one| *one == program.version) {
+        if !self.commits.values().any(|version| *version == program.version) {
             self.commit(checkout, program.version, step.change());
         }
     }
@@ -216,7 +216,7 @@ impl Workstation {
             Process::start(checkout, &mut self.command(checkout, line), logs.path())
         };
         let processes: Vec<_> = commands.iter().map(start).collect();
-        let finished: Vec<_> = processes.into_iter().map(|one| finish(one, step)).collect();
+        let finished: Vec<_> = processes.into_iter().map(|process| finish(process, step)).collect();
         for ((_, line), (code, output)) in commands.iter().zip(&finished) {
             let entry = format!("{step}: $ {line}\n{output}exit code: {code:?}\n\n");
             self.transcript.push_str(&entry);

@@ -125,11 +125,12 @@ fn list(items: &Value) -> impl Iterator<Item = &Value> {
 
 fn differences(config: &Value, ours: &CommandOutput) -> Vec<String> {
     let documents = serde_yaml::Deserializer::from_str(&ours.out);
-    let objects: Vec<_> = documents.map(|one| Value::deserialize(one).expect("YAML")).collect();
+    let objects: Vec<_> =
+        documents.map(|deserializer| Value::deserialize(deserializer).expect("YAML")).collect();
     let mut workloads: BTreeMap<_, _> = objects
         .iter()
-        .filter(|one| one["kind"] == "Pod" || one["kind"] == "Deployment")
-        .map(|one| (text(&one["metadata"]["name"]), one))
+        .filter(|object| object["kind"] == "Pod" || object["kind"] == "Deployment")
+        .map(|object| (text(&object["metadata"]["name"]), object))
         .collect();
     let mut found = Vec::new();
     for (name, service) in entries(&config["services"]) {
@@ -311,8 +312,9 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
     add("user".into(), options.get("user").unwrap_or(&ids));
     add("memory".into(), &json!(container["resources"]["limits"]["memory"].as_str().map(bytes)));
     add("health".into(), &json!(list(&container["readinessProbe"]["exec"]["command"]).last()));
-    list(&container["env"])
-        .for_each(|one| add(format!("env {}", text(&one["name"])), &expand(&one["value"])));
+    list(&container["env"]).for_each(|variable| {
+        add(format!("env {}", text(&variable["name"])), &expand(&variable["value"]))
+    });
     entries(&annotations).for_each(|(key, value)| add(format!("label {key}"), value));
     for port in list(&container["ports"]).filter(|port| port["hostPort"].is_number()) {
         let (ip, protocol) = (
@@ -326,7 +328,7 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
     }
     for service in objects
         .iter()
-        .filter(|one| one["spec"]["selector"]["app"] == pod["metadata"]["labels"]["app"])
+        .filter(|object| object["spec"]["selector"]["app"] == pod["metadata"]["labels"]["app"])
     {
         let (meta, spec) = (&service["metadata"], &service["spec"]);
         let aliases = meta["annotations"]["skiff.io/dns-aliases"].as_str().unwrap_or_default();
@@ -341,7 +343,7 @@ fn actual(objects: &[Value], workload: &Value) -> Facts {
     }
     for mount in list(&container["volumeMounts"]) {
         let volume = list(&pod["spec"]["volumes"])
-            .find(|one| one["name"] == mount["name"])
+            .find(|volume| volume["name"] == mount["name"])
             .expect("the volume of a mount");
         add(format!("mount {}", text(&mount["mountPath"])), &actual_mount(objects, volume, mount));
     }
@@ -357,7 +359,7 @@ fn bytes(quantity: &str) -> String {
 
 fn actual_mount(objects: &[Value], volume: &Value, mount: &Value) -> Value {
     let object = |kind: &str, name: &Value| {
-        objects.iter().find(|one| one["kind"] == kind && one["metadata"]["name"] == *name)
+        objects.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == *name)
     };
     let ro = mount["readOnly"] == true;
     if let Some(claim) =

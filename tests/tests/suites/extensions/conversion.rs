@@ -89,7 +89,7 @@ fn ok(api: &Api, call: &Call) -> Value {
 }
 
 fn sizes(list: &Value) -> Value {
-    items(list).map(|one| one["spec"]["size"].clone()).collect()
+    items(list).map(|object| object["spec"]["size"].clone()).collect()
 }
 
 #[test]

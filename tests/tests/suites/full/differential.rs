@@ -39,15 +39,17 @@ fn skiff_accepts_and_stores_what_kubernetes_does() {
     let only = std::env::var(ONLY).unwrap_or_default();
     let read = |dir: &Path| {
         let mut all = manifests::below(dir);
-        all.retain(|one| only.split(',').any(|word| one.label.contains(word)));
+        all.retain(|manifest| only.split(',').any(|word| manifest.label.contains(word)));
         all
     };
     let seeds = read(&root().join("tests/differential/seeds"));
     let mut published = read(&root().join("manifests"));
     published.extend(std::env::var_os(PUBLISHED).iter().flat_map(|dir| read(Path::new(dir))));
     // The reference is older than PodGroups.
-    published.retain(|one| one.object["spec"]["template"]["spec"]["schedulingGroup"].is_null());
-    published.sort_by_key(|one| !one.is_definition());
+    published.retain(|manifest| {
+        manifest.object["spec"]["template"]["spec"]["schedulingGroup"].is_null()
+    });
+    published.sort_by_key(|manifest| !manifest.is_definition());
     let (mut servers, mut report) = (Servers::start(), Report::new(Intended::read()));
     for (index, seed) in seeds.iter().enumerate() {
         // Events about cluster-scoped objects belong in `default`.
@@ -88,7 +90,7 @@ fn send_seed(servers: &mut Servers, report: &mut Report, seed: &Manifest, namesp
         return;
     }
     let mutations = Mutation::all(seed);
-    for mutation in mutations.iter().filter(|one| !one.is_of_status()) {
+    for mutation in mutations.iter().filter(|mutation| !mutation.is_of_status()) {
         send_create(servers, report, seed, &collection, mutation);
     }
     servers.store(&collection, seed);

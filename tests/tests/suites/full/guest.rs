@@ -76,10 +76,10 @@ fn the_kernels_wireguard_encrypts_pod_traffic() {
         passes.then_some(()).ok_or(format!("{nodes:?}"))
     });
     let packets = capture.finish();
-    assert!(!packets.iter().any(|one| one.contains("marker")));
-    assert!(!packets.iter().any(|one| one.involves(&pod.address)));
+    assert!(!packets.iter().any(|packet| packet.contains("marker")));
+    assert!(!packets.iter().any(|packet| packet.involves(&pod.address)));
     assert!(!packets.iter().any(Packet::is_fragment));
-    let sizes = packets.iter().map(|one| one.udp_bytes_to(wireguard::PORT));
+    let sizes = packets.iter().map(|packet| packet.udp_bytes_to(wireguard::PORT));
     assert_eq!(sizes.flatten().max(), Some(1452));
 
     // A new device gets all peers at once, which takes several netlink messages. So does reading them back.

@@ -58,7 +58,7 @@ fn wait_for_addresses(world: &World, name: &str, expected: &[String]) {
         let service = world.cluster.api().get(&format!("{SERVICES}/{name}"));
         let ingress = service["status"]["loadBalancer"]["ingress"].as_array();
         let found: Vec<String> =
-            ingress.into_iter().flatten().map(|one| text(&one["ip"])).collect();
+            ingress.into_iter().flatten().map(|entry| text(&entry["ip"])).collect();
         (found == expected)
             .then_some(())
             .ok_or_else(|| world.cluster.skiff(&format!("describe service {name}")).out)

@@ -105,7 +105,7 @@ mod full {
                 "get deploy,sts,cronjob,pod,svc,ingress,netpol,cm,secret,pvc -n shop",
             );
             items(&all)
-                .map(|one| json!([one["metadata"]["uid"], one["spec"], one["data"]]))
+                .map(|object| json!([object["metadata"]["uid"], object["spec"], object["data"]]))
                 .collect::<Vec<_>>()
         };
         let before = objects();

@@ -85,7 +85,7 @@ fn declare_a_schedule(cluster: &Cluster) {
 
 /// Leaves backups in which the claim holds `one` and `two`, and then partial ones. Returns the first.
 fn partial_runs_displace_nothing(cluster: &Cluster) -> Value {
-    let [one, two] = ["one", "two"].map(|rows| {
+    let [first, two] = ["one", "two"].map(|rows| {
         // A backup's time is in seconds.
         wait::pause(std::time::Duration::from_secs(1));
         set_hook(cluster, "app", Some(&format!("echo {rows} > /data/rows")));
@@ -103,7 +103,7 @@ fn partial_runs_displace_nothing(cluster: &Cluster) -> Value {
     set_hook(cluster, "app", Some("echo private >&2; exit 3"));
     refuses(cluster.skiff("backup now"), "wrote: private");
     let all = backups(cluster);
-    assert_eq!(all[..2], [one["backup"].clone(), two["backup"].clone()]);
+    assert_eq!(all[..2], [first["backup"].clone(), two["backup"].clone()]);
     let status = cluster.skiff("status --all").out;
     assert!(status.contains("BackupSchedule main") && !status.contains("private"), "{status}");
     let metrics = cluster.api().send(&Call::get("/metrics")).text();

@@ -92,7 +92,7 @@ mod full {
             download
         }).collect();
         let sizes: Vec<_> =
-            downloads.into_iter().map(|one| one.join().unwrap().unwrap_or(0)).collect();
+            downloads.into_iter().map(|handle| handle.join().unwrap().unwrap_or(0)).collect();
         assert!(sizes.iter().all(|size| *size > 20_000_000), "{sizes:?}");
     }
 }

@@ -141,7 +141,7 @@ mod full {
         site.shows("why statefulset/db", "skiff volume restore");
         let advice = site.0.world.cluster.skiff("why pvc/data").out;
         let advice = advice.split_whitespace().collect::<Vec<_>>().join(" ");
-        let command = advice.split('`').find(|one| one.starts_with("skiff volume restore"));
+        let command = advice.split('`').find(|part| part.starts_with("skiff volume restore"));
         site.apply("64Mi", 0);
         site.skiff(&command.expect(&advice)["skiff ".len()..]);
         site.apply("64Mi", 1);

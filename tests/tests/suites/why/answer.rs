@@ -108,9 +108,10 @@ impl Answer {
 
     pub(super) fn check_agreement(&self, case: &Case, status: &CommandOutput) -> Checked {
         let report = document(status)?;
-        let causes: Vec<_> = list(&report["findings"]).map(|one| text(&one["rootCause"])).collect();
+        let causes: Vec<_> =
+            list(&report["findings"]).map(|finding| text(&finding["rootCause"])).collect();
         let agrees = match self.alarm() {
-            Some(cause) => status.code == 2 && causes.iter().any(|one| one == cause),
+            Some(cause) => status.code == 2 && causes.iter().any(|other| other == cause),
             None => !case.healthy || status.code == 0,
         };
         let code = status.code;

@@ -18,7 +18,7 @@ fn further_failures_are_named_and_unusual_setups_pass() {
         Err(_) => other_files(),
     };
     let only = std::env::var("SKIFF_WHY_ONLY").unwrap_or_default();
-    run_cases(&files, |name| only.is_empty() || only.split(',').any(|one| one == name));
+    run_cases(&files, |name| only.is_empty() || only.split(',').any(|part| part == name));
 }
 
 fn other_files() -> Vec<PathBuf> {

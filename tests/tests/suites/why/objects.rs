@@ -54,8 +54,8 @@ pub(super) fn manifests(namespace: &str, setup: &Value) -> Vec<Value> {
 
 /// The names of the Namespaces among `objects`.
 pub(super) fn namespaces(objects: &[Value]) -> BTreeSet<String> {
-    let found = objects.iter().filter(|one| one["kind"] == "Namespace");
-    found.map(|one| text(&one["metadata"]["name"])).collect()
+    let found = objects.iter().filter(|object| object["kind"] == "Namespace");
+    found.map(|object| text(&object["metadata"]["name"])).collect()
 }
 
 /// The elements of an array; none for other values.

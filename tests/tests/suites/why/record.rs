@@ -38,7 +38,7 @@ pub(super) fn record(
     static RESOURCES: OnceLock<Vec<Resource>> = OnceLock::new();
     let resources = RESOURCES.get_or_init(|| discover(api));
     let object = &judged.0["object"];
-    let asked = resources.iter().find(|one| object["kind"] == one.kind);
+    let asked = resources.iter().find(|resource| object["kind"] == resource.kind);
     let asked = asked.expect("the kind is served");
     let question = format!(
         "/skiff/v1/why?apiGroup={}&resource={}&namespace={}&name={}{}&observations=true",
@@ -57,7 +57,7 @@ pub(super) fn record(
         let expect = if is_healthy { String::new() } else { answer.headline() };
         lines = vec![json!({"object": object, "from": from, "expect": expect,
             "repair": answer.repair(), "observations": answer.0["observations"]})];
-        lines.extend(resources.iter().flat_map(|one| fetch(api, one, applied)));
+        lines.extend(resources.iter().flat_map(|resource| fetch(api, resource, applied)));
         if answer.headline() == judged.headline()
             && answer.repair() == judged.repair()
             && lines[1..].starts_with(&before)
@@ -79,23 +79,28 @@ fn discover(api: &Api) -> Vec<Resource> {
     for (group, api_version) in versions {
         let prefix = if group.is_empty() { "api" } else { "apis" };
         let root = format!("/{prefix}/{api_version}");
-        for one in list(&api.get(&root)["resources"]) {
-            let kind = text(&one["kind"]);
-            let is_stored = list(&one["verbs"]).any(|verb| verb == "watch");
+        for resource in list(&api.get(&root)["resources"]) {
+            let kind = text(&resource["kind"]);
+            let is_stored = list(&resource["verbs"]).any(|verb| verb == "watch");
             if is_stored && kind != "Endpoints" && found.iter().all(|known| known.kind != kind) {
                 found.push(Resource {
                     group: group.clone(),
                     api_version: api_version.clone(),
                     root: root.clone(),
                     kind,
-                    plural: text(&one["name"]),
-                    is_namespaced: one["namespaced"] == true,
+                    plural: text(&resource["name"]),
+                    is_namespaced: resource["namespaced"] == true,
                 });
             }
         }
     }
-    found.sort_by_key(|one| {
-        (one.kind != "Pod", one.kind != "EndpointSlice", one.group != "apps", one.kind != "Event")
+    found.sort_by_key(|resource| {
+        (
+            resource.kind != "Pod",
+            resource.kind != "EndpointSlice",
+            resource.group != "apps",
+            resource.kind != "Event",
+        )
     });
     found
 }
@@ -114,19 +119,21 @@ fn fetch(api: &Api, resource: &Resource, applied: &[Value]) -> Vec<Value> {
     };
     let belongs = |object: &&Value| {
         let name = &object["metadata"]["name"];
-        let is_applied = |one: &Value| one["kind"] == *kind && one["metadata"]["name"] == *name;
-        let is_bound =
-            |one: &Value| one["roleRef"]["kind"] == *kind && one["roleRef"]["name"] == *name;
+        let is_applied =
+            |object: &Value| object["kind"] == *kind && object["metadata"]["name"] == *name;
+        let is_bound = |binding: &Value| {
+            binding["roleRef"]["kind"] == *kind && binding["roleRef"]["name"] == *name
+        };
         (resource.is_namespaced && name != "kube-root-ca.crt")
             || ["Node", "StorageClass", "IngressClass"].contains(&kind.as_str())
             || namespaces.contains(&text(&object["spec"]["claimRef"]["namespace"]))
-            || applied.iter().any(|one| is_applied(one) || is_bound(one))
+            || applied.iter().any(|object| is_applied(object) || is_bound(object))
     };
     let mut found = Vec::new();
     for path in paths {
         found.extend(items(&api.get(&path)).filter(belongs).cloned());
     }
-    found.retain(|one| !ROUTINE.iter().any(|reason| one["reason"] == *reason));
+    found.retain(|event| !ROUTINE.iter().any(|reason| event["reason"] == *reason));
     for object in &mut found {
         object["apiVersion"] = resource.api_version.as_str().into();
         object["kind"] = kind.as_str().into();
@@ -147,8 +154,8 @@ fn trim(object: &mut Value) {
     if object["kind"] == "Node" {
         let status = object["status"].take();
         let ready = list(&status["conditions"])
-            .find(|one| one["type"] == "Ready")
-            .map(|one| json!({"type": "Ready", "status": one["status"]}));
+            .find(|condition| condition["type"] == "Ready")
+            .map(|condition| json!({"type": "Ready", "status": condition["status"]}));
         object["status"] = json!({"allocatable": status["allocatable"], "addresses": [status["addresses"][0]], "conditions": [ready]});
         remove(object.get_mut("metadata"), "annotations");
     }

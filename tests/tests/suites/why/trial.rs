@@ -115,7 +115,7 @@ impl Trial<'_> {
     }
 
     fn send_requests(&self) -> String {
-        let certificate = |one: &Value| text(&one["stringData"]["tls.crt"]);
+        let certificate = |secret: &Value| text(&secret["stringData"]["tls.crt"]);
         let trusted: String = self.applied.iter().map(certificate).collect();
         let request = |url: &String| self.site.request(&self.case.name, url, &trusted);
         self.case.requests.iter().map(request).collect()

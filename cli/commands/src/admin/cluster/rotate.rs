@@ -76,8 +76,8 @@ fn format_progress(view: &Value, list: &str) -> String {
     let all = json::items(view, list);
     let late: Vec<&str> = all
         .iter()
-        .filter(|one| !json::flag(one, "/ready"))
-        .map(|one| json::text(one, "/name"))
+        .filter(|member| !json::flag(member, "/ready"))
+        .map(|member| json::text(member, "/name"))
         .collect();
     let count = format!("{} of {}", all.len() - late.len(), all.len());
     if late.is_empty() { count } else { format!("{count}; waiting for {}", late.join(", ")) }

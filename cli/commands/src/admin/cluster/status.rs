@@ -144,7 +144,7 @@ fn quorum_summary(status: &Value) -> String {
         let needed = voters / 2 + 1;
         return format!("There is no leader: {needed} of {voters} voting servers must be up.");
     }
-    if members.iter().all(|one| json::at(one, "/active").is_null()) {
+    if members.iter().all(|member| json::at(member, "/active").is_null()) {
         return "Could not get the health of the servers from the leader.".to_owned();
     }
     let spare = alive.saturating_sub(voters / 2 + 1);

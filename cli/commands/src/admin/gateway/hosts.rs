@@ -22,7 +22,7 @@ async fn namespaces(client: &Client) -> Result<Vec<Namespace>, ClientError> {
 }
 
 fn read(namespaces: &[Namespace]) -> Owners {
-    Owners::read(namespaces.iter().map(|one| &one.metadata))
+    Owners::read(namespaces.iter().map(|namespace| &namespace.metadata))
 }
 
 /// The owners of all host names.
@@ -61,7 +61,7 @@ pub(super) async fn transfer(cluster: &Cluster, args: &HostArgs) -> Result<(), C
         Ok(after)
     };
     let before = change(&cluster.client, host, moved).await?;
-    if let Some(former) = before.filter(|one| one.owner != *to) {
+    if let Some(former) = before.filter(|ownership| ownership.owner != *to) {
         print::note(&format!("The Ingresses of {} no longer serve it.", former.owner));
     }
     print::line(&format!("{host} belongs to namespace {to}"))
@@ -106,12 +106,14 @@ async fn change(
         let before = read(&namespaces).all().get(host).cloned();
         let after = changed(before.as_ref())?;
         // The oldest Namespace that has the name decides.
-        let holders = namespaces.iter().map(|one| &one.metadata);
+        let holders = namespaces.iter().map(|namespace| &namespace.metadata);
         let holder = match &before {
             Some(before) => holders
-                .filter(|one| record(one).get(host) == Some(before))
-                .min_by_key(|one| (&one.creation_timestamp, &one.name)),
-            None => holders.into_iter().find(|one| one.name.as_ref() == Some(&after.owner)),
+                .filter(|metadata| record(metadata).get(host) == Some(before))
+                .min_by_key(|metadata| (&metadata.creation_timestamp, &metadata.name)),
+            None => {
+                holders.into_iter().find(|metadata| metadata.name.as_ref() == Some(&after.owner))
+            }
         };
         let Some(holder) = holder else { continue };
         let mut names = record(holder);

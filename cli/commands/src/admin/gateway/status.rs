@@ -70,7 +70,10 @@ fn silent(nodes: &[Value], reported: &[Known]) -> Vec<String> {
     };
     let names = nodes.iter().filter(has_gateway).map(|node| node.metadata().name().to_owned());
     let has_reported = |name: &str| {
-        reported.iter().filter(|one| one.host == Host::Node).any(|one| one.gateway.name == name)
+        reported
+            .iter()
+            .filter(|known| known.host == Host::Node)
+            .any(|known| known.gateway.name == name)
     };
     names.filter(|name| !has_reported(name)).collect()
 }

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Runs `skiff node reboot`.
 pub(super) async fn run(cluster: &Cluster, args: &RebootArgs) -> Result<(), CliError> {
     let first = Box::pin(observe(cluster)).await?;
-    let mut left: Vec<&str> = first.nodes.iter().map(|one| json::name(one)).collect();
+    let mut left: Vec<&str> = first.nodes.iter().map(|node| json::name(node)).collect();
     if !args.all {
         let name = args.node.as_deref().unwrap_or_default();
         left = vec![name.strip_prefix("node/").unwrap_or(name)];

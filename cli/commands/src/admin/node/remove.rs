@@ -126,13 +126,13 @@ async fn describe(cluster: &Cluster, node: &str) -> Result<String, CliError> {
 /// Says how to restore each claim that loses its data with the node.
 fn restores(volumes: &[PersistentVolume], mut points: Vec<Point>, node: &str) -> String {
     points::lose_nodes(&mut points, |other| other == node);
-    let is_lost = |one: &&PersistentVolume| match Record::of(one) {
+    let is_lost = |volume: &&PersistentVolume| match Record::of(volume) {
         Some(record) => record.placement.in_sync().eq([node]),
-        None => volume::node(one) == Some(node) && volume::directory(one).is_some(),
+        None => volume::node(volume) == Some(node) && volume::directory(volume).is_some(),
     };
-    let bound = volumes.iter().filter(|one| one.status().phase() == "Bound");
+    let bound = volumes.iter().filter(|volume| volume.status().phase() == "Bound");
     let mut text = String::new();
-    for claim in bound.filter(is_lost).filter_map(|one| volume::claim_ref(one)) {
+    for claim in bound.filter(is_lost).filter_map(|volume| volume::claim_ref(volume)) {
         text += &format!("  without the node, {}\n", points::advice_from(&points, &claim));
     }
     text
@@ -141,12 +141,13 @@ fn restores(volumes: &[PersistentVolume], mut points: Vec<Point>, node: &str) ->
 /// Describes the replicated claims that have a copy on a removed node.
 fn copies_lost(volumes: &[PersistentVolume], node: &str) -> String {
     let (mut rebuilt, mut last) = (Vec::new(), Vec::new());
-    for one in volumes.iter().filter(|one| one.status().phase() == "Bound") {
-        if let Some(record) = Record::of(one).filter(|record| record.nodes().any(|own| own == node))
+    for volume in volumes.iter().filter(|volume| volume.status().phase() == "Bound") {
+        if let Some(record) =
+            Record::of(volume).filter(|record| record.nodes().any(|own| own == node))
         {
             let has_other = record.placement.in_sync().any(|other| other != node);
             let list = if has_other { &mut rebuilt } else { &mut last };
-            list.push(one.spec().claim_ref());
+            list.push(volume.spec().claim_ref());
         }
     }
     let outcomes = [
@@ -158,7 +159,7 @@ fn copies_lost(volumes: &[PersistentVolume], node: &str) -> String {
             format!(
                 "  {} replicated claim(s) lose {what} ({})\n",
                 claims.len(),
-                names(claims.iter().map(|one| (one.namespace(), one.name())))
+                names(claims.iter().map(|reference| (reference.namespace(), reference.name())))
             )
         });
     lines.collect()
@@ -166,17 +167,17 @@ fn copies_lost(volumes: &[PersistentVolume], node: &str) -> String {
 
 /// Describes the volumes whose data is on a removed node.
 fn data_left(volumes: &[PersistentVolume], node: &str) -> String {
-    let here = volumes.iter().filter(|one| volume::node(one) == Some(node));
+    let here = volumes.iter().filter(|volume| volume::node(volume) == Some(node));
     let (bound, others): (Vec<&PersistentVolume>, Vec<_>) =
-        here.partition(|one| one.status().phase() == "Bound");
+        here.partition(|volume| volume.status().phase() == "Bound");
     let mut text = String::new();
     if !bound.is_empty() {
-        let claims = bound.iter().map(|one| one.spec().claim_ref());
+        let claims = bound.iter().map(|volume| volume.spec().claim_ref());
         text += &format!(
             "  the data of {} claim(s) stays on {node}, and their pods wait ({}); use `skiff volume move` while \
              the node runs\n",
             bound.len(),
-            names(claims.map(|one| (one.namespace(), one.name())))
+            names(claims.map(|reference| (reference.namespace(), reference.name())))
         );
     }
     if !others.is_empty() {

@@ -11,7 +11,7 @@ use crate::json;
 /// the node's address.
 pub(super) fn find<'a>(status: &'a Value, name: &str, node: Option<&Node>) -> Option<&'a Value> {
     let members = json::items(status, "/members");
-    let named = members.iter().find(|one| json::text(one, "/name") == name);
+    let named = members.iter().find(|member| json::text(member, "/name") == name);
     named.or_else(|| {
         let addresses = node?.status().addresses();
         let mut there = members.iter().filter(|member| {

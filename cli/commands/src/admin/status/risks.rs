@@ -36,8 +36,8 @@ fn screen(risks: &Risks) -> String {
     } else {
         "\nMissing precautions:\n"
     };
-    for one in &risks.precautions {
-        text += &format!("  {}\n    {}\n", one.summary, one.remedy);
+    for precaution in &risks.precautions {
+        text += &format!("  {}\n    {}\n", precaution.summary, precaution.remedy);
     }
     for what in &risks.unchecked {
         text += &format!("\nNot checked: {what}.\n");

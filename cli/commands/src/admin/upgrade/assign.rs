@@ -38,7 +38,7 @@ pub(super) fn builds(
         }
     }
     let mut builds = BTreeMap::new();
-    for process in view.processes.iter().filter(|one| !is_skipped(one, skip)) {
+    for process in view.processes.iter().filter(|process| !is_skipped(process, skip)) {
         let reported = process.report.as_ref().map(|report| &report.architecture);
         let mut known = reported.into_iter().chain(nodes.get(name(process)));
         let offer = match known.find(|architecture| !architecture.is_empty()) {
@@ -68,7 +68,7 @@ fn missing(process: &Process, architecture: &str, offers: &[Offer<'_>]) -> CliEr
 
 /// The version of a build, if a process runs it.
 pub(super) fn running_version(view: &View, build: &str) -> Option<String> {
-    let mut reports = view.processes.iter().filter_map(|one| one.report.as_ref());
+    let mut reports = view.processes.iter().filter_map(|process| process.report.as_ref());
     let report = reports.find(|report| report.build == build)?;
     Some(report.version.clone())
 }

@@ -50,18 +50,18 @@ pub(super) enum Obstacle {
 impl Goal<'_> {
     /// The next step, if it is safe to take one.
     pub(super) fn next(&self, view: &View) -> Result<UpgradeAction, Obstacle> {
-        let mut switching = view.processes.iter().filter(|one| is_switching(one));
-        if let Some(busy) = switching.find(|one| is_server(one) || !self.skips(one)) {
+        let mut switching = view.processes.iter().filter(|process| is_switching(process));
+        if let Some(busy) = switching.find(|process| is_server(process) || !self.skips(process)) {
             return Err(Obstacle::Switching(busy.id.clone()));
         }
         let waiting = self.waiting(view);
-        let voters: Vec<&Process> = view.processes.iter().filter(|one| one.voter).collect();
+        let voters: Vec<&Process> = view.processes.iter().filter(|process| process.voter).collect();
         for process in &waiting {
             check_refusal(process)?;
         }
         // Restarting a server that is reachable but not ready takes nothing from the quorum.
-        let voter = waiting.iter().find(|one| one.voter && one.report.is_some());
-        if let Some(voter) = voter.filter(|one| one.ready) {
+        let voter = waiting.iter().find(|process| process.voter && process.report.is_some());
+        if let Some(voter) = voter.filter(|process| process.ready) {
             check_quorum(voter, &voters)?;
         }
         for process in self.included(view) {
@@ -70,9 +70,9 @@ impl Goal<'_> {
         let Some(first) = waiting.first() else {
             return Ok(UpgradeAction::Done);
         };
-        let mut successors = voters.iter().filter(|one| one.ready && !one.leader);
+        let mut successors = voters.iter().filter(|voter| voter.ready && !voter.leader);
         if first.leader
-            && let Some(successor) = successors.find(|one| !self.skips(one))
+            && let Some(successor) = successors.find(|successor| !self.skips(successor))
         {
             return Ok(UpgradeAction::Transfer(name(successor).to_owned()));
         }
@@ -84,7 +84,7 @@ impl Goal<'_> {
 
     /// The build that each process runs that is yet to be switched.
     pub(super) fn outdated(&self, view: &View) -> BTreeMap<String, String> {
-        let running = |one: &Process| Some((one.id.clone(), build(one)?.to_owned()));
+        let running = |process: &Process| Some((process.id.clone(), build(process)?.to_owned()));
         self.waiting(view).into_iter().filter_map(running).collect()
     }
 
@@ -93,16 +93,20 @@ impl Goal<'_> {
     }
 
     fn included<'v>(&self, view: &'v View) -> Vec<&'v Process> {
-        let is_included = |one: &&Process| self.builds.contains_key(&one.id) && !self.skips(one);
+        let is_included =
+            |process: &&Process| self.builds.contains_key(&process.id) && !self.skips(process);
         view.processes.iter().filter(is_included).collect()
     }
 
     /// The processes that are not known to run their build, in the order in which they are switched.
     fn waiting<'v>(&self, view: &'v View) -> Vec<&'v Process> {
         let mut waiting = self.included(view);
-        waiting.retain(|one| build(one) != self.builds.get(&one.id).map(String::as_str));
+        waiting
+            .retain(|process| build(process) != self.builds.get(&process.id).map(String::as_str));
         let servers_last = self.order == Order::AgentsFirst;
-        waiting.sort_by_key(|one| (is_server(one) == servers_last, one.leader, one.ready));
+        waiting.sort_by_key(|process| {
+            (is_server(process) == servers_last, process.leader, process.ready)
+        });
         waiting
     }
 
@@ -130,7 +134,7 @@ fn check_refusal(process: &Process) -> Result<(), Obstacle> {
 
 fn check_quorum(restarted: &Process, voters: &[&Process]) -> Result<(), Obstacle> {
     let down: Vec<&str> =
-        voters.iter().filter(|one| !one.ready).map(|one| one.id.as_str()).collect();
+        voters.iter().filter(|voter| !voter.ready).map(|voter| voter.id.as_str()).collect();
     let left = voters.len().saturating_sub(down.len() + 1);
     if left > voters.len() / 2 || (voters.len() < VOTERS_FOR_QUORUM && down.is_empty()) {
         return Ok(());
@@ -144,7 +148,8 @@ fn check_quorum(restarted: &Process, voters: &[&Process]) -> Result<(), Obstacle
 
 /// Fails if a value of `--skip` names no process.
 pub(super) fn check_names(view: &View, skip: &[String]) -> Result<(), String> {
-    let is_unknown = |given: &&String| !view.processes.iter().any(|one| is_named(one, given));
+    let is_unknown =
+        |given: &&String| !view.processes.iter().any(|process| is_named(process, given));
     skip.iter().find(is_unknown).map_or(Ok(()), |given| {
         Err(format!("--skip {given}: there is no server or node with that name"))
     })
@@ -206,13 +211,13 @@ pub(super) fn confirmable(view: &View, new: &Pending) -> Result<Vec<String>, Str
 
 /// Whether switching the processes in `from` interrupts the API.
 pub(super) fn pauses_api(view: &View, from: &BTreeMap<String, String>) -> bool {
-    let mut voters = view.processes.iter().filter(|one| one.voter);
-    voters.clone().count() < VOTERS_FOR_QUORUM && voters.any(|one| from.contains_key(&one.id))
+    let mut voters = view.processes.iter().filter(|process| process.voter);
+    voters.clone().count() < VOTERS_FOR_QUORUM && voters.any(|voter| from.contains_key(&voter.id))
 }
 
 /// Whether any process is known to run a build of an upgrade.
 pub(super) fn is_running(view: &View, new: &Pending) -> bool {
-    view.processes.iter().any(|one| runs(one, new))
+    view.processes.iter().any(|process| runs(process, new))
 }
 
 fn runs(process: &Process, new: &Pending) -> bool {

@@ -23,7 +23,7 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
     let mut table =
         Table::new(&["CLAIM", "STATUS", "NODE", "USED", "CAPACITY", "BACKUP AGE", "SCHEDULE"]);
     for claim in &claims {
-        let bound = volumes.iter().find(|one| volume::are_bound(claim, one));
+        let bound = volumes.iter().find(|volume| volume::are_bound(claim, volume));
         table.row(row(
             PersistentVolumeClaim::of(claim),
             bound.unwrap_or(&PersistentVolume::default()),
@@ -31,8 +31,8 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
         ));
     }
     print::text(&table.text(true))?;
-    let is_shown = |one: &&PersistentVolume| {
-        let of = annotation(one, COPY_OF).split_once('/');
+    let is_shown = |volume: &&PersistentVolume| {
+        let of = annotation(volume, COPY_OF).split_once('/');
         of.is_some_and(|(of, _)| namespace.is_none_or(|only| only == of))
     };
     for table in
@@ -42,7 +42,7 @@ pub(super) async fn run(cluster: &Cluster, namespace: Option<&str>) -> Result<()
     }
     for claim in &claims {
         if let Some(condition) =
-            claim.condition("NeedsAttention").filter(|one| one.status() == "True")
+            claim.condition("NeedsAttention").filter(|condition| condition.status() == "True")
         {
             let message = condition.message();
             print::warning(&format!("{}: {message}", json::name(claim)));
@@ -60,26 +60,32 @@ fn unclaimed<'a>(
     let mut copies = Table::new(&["COPY", "OF", "NODE", "AGE", "DIRECTORY"]);
     let mut trash = Table::new(&["TRASH", "OF", "NODE", "AGE", "USED", "PURGED IN", "DIRECTORY"]);
     let mut unknown = Table::new(&["UNKNOWN", "OF", "NODE", "AGE", "WAS", "DIRECTORY"]);
-    for one in volumes {
-        let expiry = settings::PURGE_AFTER.given(one);
+    for volume in volumes {
+        let expiry = settings::PURGE_AFTER.given(volume);
         let left = expiry.map_or("never".into(), |expiry| age::human(expiry.since(age::now())));
-        let (table, details) = if Role::of(one).is_trash() {
-            (&mut trash, vec![used(one), left])
-        } else if Role::of(one) == Role::Unknown {
-            (&mut unknown, vec![former_role(one, points)])
+        let (table, details) = if Role::of(volume).is_trash() {
+            (&mut trash, vec![used(volume), left])
+        } else if Role::of(volume) == Role::Unknown {
+            (&mut unknown, vec![former_role(volume, points)])
         } else {
             (&mut copies, Vec::new())
         };
-        let age = match one.metadata().deletion_timestamp_text() {
-            "" if inventory::is_missing(one) => "missing".into(),
-            "" if volume::is_incomplete(one) => "incomplete".into(),
-            "" => age::since(annotation(one, TAKEN), age::now()),
+        let age = match volume.metadata().deletion_timestamp_text() {
+            "" if inventory::is_missing(volume) => "missing".into(),
+            "" if volume::is_incomplete(volume) => "incomplete".into(),
+            "" => age::since(annotation(volume, TAKEN), age::now()),
             _ => "purging".into(),
         };
-        let nodes = non_empty_or(&inventory::holders(one).join(","), "-").into();
-        let start =
-            vec![format!("pv/{}", json::name(one)), annotation(one, COPY_OF).into(), nodes, age];
-        table.row([start, details, vec![inventory::data_name(one).unwrap_or("-").into()]].concat());
+        let nodes = non_empty_or(&inventory::holders(volume).join(","), "-").into();
+        let start = vec![
+            format!("pv/{}", json::name(volume)),
+            annotation(volume, COPY_OF).into(),
+            nodes,
+            age,
+        ];
+        table.row(
+            [start, details, vec![inventory::data_name(volume).unwrap_or("-").into()]].concat(),
+        );
     }
     [copies, trash, unknown]
 }

@@ -64,7 +64,7 @@ pub(super) fn take<'r>(
     let item = Item::at(&draft.fields);
     for path in image.into_iter().flat_map(|image| &image.volumes).flatten() {
         let mount = Mount::new(item.clone(), MountSource::Anonymous, path);
-        if draft.mounts.iter().all(|one| one.target != mount.target) {
+        if draft.mounts.iter().all(|other| other.target != mount.target) {
             draft.mounts.push(mount);
         }
     }
@@ -74,7 +74,7 @@ pub(super) fn take<'r>(
     if workload.replicas.is_none_or(|count| count <= 1) {
         return Life::Project;
     }
-    for mount in draft.mounts.iter().filter(|one| one.source == MountSource::Anonymous) {
+    for mount in draft.mounts.iter().filter(|mount| mount.source == MountSource::Anonymous) {
         mount.item.warn(format!(
             "with several replicas, the anonymous volume {} is deleted with its pod; name it to keep its data, or set `disposable: true` in x-skiff",
             mount.target

@@ -15,7 +15,7 @@ const VARIABLES_BYTES_MAX: usize = 190 << 10;
 
 fn check_sizes(service: &Fields<'_>, all: &Variables) {
     let bytes = |(name, value): (&String, &String)| name.len() + 1 + value.len();
-    for (name, _) in all.iter().filter(|one| bytes(*one) > VARIABLE_BYTES_MAX) {
+    for (name, _) in all.iter().filter(|variable| bytes(*variable) > VARIABLE_BYTES_MAX) {
         service.error(format!(
             "the variable {name} is longer than the 128 KiB that Linux allows; mount it as a file"
         ));

@@ -85,7 +85,7 @@ impl Networks {
 
     /// Whether any two services have no network in common. Only then are NetworkPolicies needed.
     fn needs_isolation(&self) -> bool {
-        self.members.values().any(|one| self.members.values().any(|other| one.is_disjoint(other)))
+        self.members.values().any(|set| self.members.values().any(|other| set.is_disjoint(other)))
     }
 
     /// The network membership labels of a service's pods; none if no isolation is needed.

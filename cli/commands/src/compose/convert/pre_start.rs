@@ -177,7 +177,7 @@ fn variables(inherited: Option<Value>, step: &mut Fields<'_>, secrecy: &mut Secr
         None => Vec::new(),
     };
     for (name, value) in pairs {
-        all.retain(|one| one.get("name").is_none_or(|own| *own != name));
+        all.retain(|variable| variable.get("name").is_none_or(|own| *own != name));
         if secrecy.covers(&name, &value) || secrecy.is_in(&value) {
             secrecy.hide(name, value);
         } else {

@@ -76,7 +76,7 @@ impl Site {
     }
 
     pub(crate) fn url(&self, host: &str) -> String {
-        if self.certified.iter().any(|one| one == host) {
+        if self.certified.iter().any(|certified| certified == host) {
             format!("https://{host}")
         } else {
             format!("http://{host}")
@@ -132,7 +132,7 @@ impl Route {
             redirected.clear();
             is_https_only = false;
         }
-        let exposed = context.target.images.get(service).map(|one| &one.ports[..]);
+        let exposed = context.target.images.get(service).map(|image| &image.ports[..]);
         let is_needed = !hosts.is_empty() && !is_pending;
         let port = take_port(fields, listed, exposed.unwrap_or_default(), is_needed);
         let check = fields.take("check");

@@ -76,7 +76,7 @@ impl Template {
         let storage = Storage::take(draft, life, context, shared);
         let writes = writes_data(&storage, life);
         let has_claims =
-            storage.volumes.iter().any(|one| one.get("persistentVolumeClaim").is_some());
+            storage.volumes.iter().any(|volume| volume.get("persistentVolumeClaim").is_some());
         let mut options = Options { volumes: storage.options, ..Options::default() };
         let mut pod =
             pod::take(&mut draft.fields, mode, shared.names.dots_max(), context, &mut options);

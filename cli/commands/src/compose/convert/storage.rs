@@ -175,7 +175,8 @@ impl Storage {
             return mount.item.warn(format!("{target} is already mounted; ignored"));
         }
         let base = text::name(if hint.is_empty() { target } else { hint });
-        let is_free = |name: &String| self.volumes.iter().all(|one| Volume::of(one).name() != name);
+        let is_free =
+            |name: &String| self.volumes.iter().all(|volume| Volume::of(volume).name() != name);
         let numbered = (2..).map(|number| text::distinct_name(&format!("{base}-{number}")));
         let name = std::iter::once(base.clone()).chain(numbered).find(is_free).unwrap_or_default();
         let mut built = ObjectBuilder::default();

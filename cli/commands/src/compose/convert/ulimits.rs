@@ -59,6 +59,7 @@ pub(super) fn take(service: &mut Fields<'_>, options: &mut Options) {
 /// The capability that the limits need beyond those that are `added`.
 pub(super) fn implied_capability(options: &Options, added: &[String]) -> Option<String> {
     let needs = |name: &String| requirement(name) == Some(Requirement::Capability(IMPLIED));
-    let is_needed = options.ulimits.keys().any(needs) && added.iter().all(|one| one != IMPLIED);
+    let is_needed =
+        options.ulimits.keys().any(needs) && added.iter().all(|capability| capability != IMPLIED);
     is_needed.then(|| IMPLIED.to_owned())
 }

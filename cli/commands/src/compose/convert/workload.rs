@@ -60,7 +60,9 @@ impl Workload {
         }
         let (run, replicas) = run_and_replicas(&mut draft.fields, deploy, run, must_complete);
         let schedule = Schedule::take(own, context);
-        if schedule.is_some() && shared.dependencies.iter().any(|one| one.name == draft.name) {
+        if schedule.is_some()
+            && shared.dependencies.iter().any(|dependency| dependency.name == draft.name)
+        {
             own.error("no service can depend on one with a schedule");
         }
         if schedule.is_some() && replicas.is_some() {

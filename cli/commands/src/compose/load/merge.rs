@@ -44,7 +44,7 @@ pub(super) fn normalize(service: &mut Value) {
                 lines.collect()
             }
             ("build", Value::String(context)) => json!({"context": context}),
-            (_, Value::String(one)) if LISTS.contains(&field) => json!([one]),
+            (_, Value::String(text)) if LISTS.contains(&field) => json!([text]),
             _ => continue,
         };
     }

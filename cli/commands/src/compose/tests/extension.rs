@@ -53,7 +53,7 @@ fn a_wrong_key_or_value_is_an_error() {
         (volume("x-skiff: {copies: 2}, driver_opts: {o: bind, device: /d}"), "needs a claim"),
     ] {
         let (_, remarks) = up(&file, Destination::default());
-        let is_it = |one: &String| one.starts_with('!') && one.contains(expected);
+        let is_it = |remark: &String| remark.starts_with('!') && remark.contains(expected);
         assert!(remarks.iter().any(is_it), "{file}: {remarks:?}");
     }
 }

@@ -97,7 +97,7 @@ fn the_steps_of_pre_start_run_in_order_before_their_service() {
         pre_start: [{command: chown app /v, user: '0'}, {command: [migrate], image: b, environment: [A=two]}]";
     let (converted, _) = up(fields, "");
     let order = converted.steps.iter().map(|step| {
-        let after: Vec<_> = step.after.iter().map(|one| one.name.as_str()).collect();
+        let after: Vec<_> = step.after.iter().map(|dependency| dependency.name.as_str()).collect();
         format!("{} {after:?}", step.unit.name)
     });
     assert_eq!(

@@ -132,8 +132,9 @@ impl Service<'_> {
 
     /// Whether these are all of its claims and host paths.
     fn writes_only(&self, volumes: &[Volume]) -> bool {
-        let mut others = self.wanted.spec().volumes().iter().filter(|one| !volumes.contains(one));
-        !self.step.unit.is_on_node && others.all(|one| claim_name(one).is_none())
+        let mut others =
+            self.wanted.spec().volumes().iter().filter(|volume| !volumes.contains(volume));
+        !self.step.unit.is_on_node && others.all(|volume| claim_name(volume).is_none())
     }
 
     /// Has the claim at a path begin with the directory `source`. Returns false if it has another.
@@ -143,8 +144,8 @@ impl Service<'_> {
             return false;
         };
         let stored = claim(self.live, name);
-        let found = self.claims.iter().find(|one| json::name(one) == name);
-        let former = stored.or(found).map_or("", |one| json::annotation(one, CARRIED_FROM));
+        let found = self.claims.iter().find(|claim| json::name(claim) == name);
+        let former = stored.or(found).map_or("", |claim| json::annotation(claim, CARRIED_FROM));
         if former != source && (stored.is_some() || !former.is_empty()) {
             return false;
         }
@@ -156,7 +157,7 @@ impl Service<'_> {
 
     /// Annotates a claim, which has an effect only if it is new.
     fn annotate(&mut self, claim: &str, name: &str, value: &str) {
-        let found = self.claims.iter_mut().find(|one| json::name(one) == claim);
+        let found = self.claims.iter_mut().find(|other| json::name(other) == claim);
         let meta = found.and_then(|claim| claim.get_mut("metadata"));
         if let Some(annotations) = meta.and_then(|meta| json::map_at(meta, "annotations")) {
             annotations.insert(name.to_owned(), value.into());
@@ -170,13 +171,14 @@ impl Service<'_> {
 
     fn stop_first(&mut self) {
         let workload = self.step.unit.objects.first_mut();
-        if let Some(strategy) = workload.and_then(|one| one.pointer_mut("/spec/strategy")) {
+        if let Some(strategy) = workload.and_then(|workload| workload.pointer_mut("/spec/strategy"))
+        {
             *strategy = json!({"type": "Recreate"});
         }
     }
 
     fn effect_of_new(&self, claim: &str) -> &'static str {
-        let found = self.claims.iter().find(|one| json::name(one) == claim);
+        let found = self.claims.iter().find(|other| json::name(other) == claim);
         match found.and_then(Replacement::of) {
             Some(Replacement::Always) => {
                 "It still fails over, and then starts without those files."

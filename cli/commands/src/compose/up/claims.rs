@@ -123,7 +123,7 @@ pub(super) async fn apply(
             let _: Value = cluster.client.patch(&key, None, &patch, &options).await?;
         }
     }
-    let converted: Vec<_> = changes.iter().filter(|one| one.is_converted).collect();
+    let converted: Vec<_> = changes.iter().filter(|change| change.is_converted).collect();
     // A user who may not convert fails here, before anything stops.
     let mut claims = Vec::new();
     for change in &converted {
@@ -136,7 +136,7 @@ pub(super) async fn apply(
         }
         Ok(())
     };
-    let names: Vec<_> = converted.iter().map(|one| one.claim.as_str()).collect();
+    let names: Vec<_> = converted.iter().map(|change| change.claim.as_str()).collect();
     Box::pin(while_unused(cluster, &names, live, timeout, convert)).await
 }
 
@@ -159,7 +159,7 @@ pub(super) async fn while_unused(
     let users = live
         .iter()
         .filter(is_user)
-        .filter(|one| !is_stopped(one))
+        .filter(|stored| !is_stopped(stored))
         .map(|(key, _)| key.name.to_string())
         .collect();
     let stop_and_work = async {

@@ -16,13 +16,13 @@ pub(super) async fn hosts(cluster: &Cluster) -> Result<Option<CloneHosts>, CliEr
         Err(error) if error.is(Reason::Forbidden) => None,
         found => found?,
     };
-    Ok(namespace.and_then(|one| CloneHosts::of(&one.metadata)))
+    Ok(namespace.and_then(|namespace| CloneHosts::of(&namespace.metadata)))
 }
 
 /// Refuses a service that could change what the original uses.
 pub(super) fn check(namespace: &str, target: &Target) -> Result<(), CliError> {
     for service in &target.services {
-        let pod = service.workload().map(|one| view::pod(&one.value));
+        let pod = service.workload().map(|desired| view::pod(&desired.value));
         if let Some(cause) = pod.and_then(|pod| shared(Pod::of(pod).spec())) {
             return Err(CliError::Usage(format!(
                 "{namespace} is a clone, and {} could change what the original uses, because {cause}; \

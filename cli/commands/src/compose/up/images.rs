@@ -167,7 +167,7 @@ impl<'a, 'b> Images<'a, 'b> {
         let own = self.released(&step.unit.name);
         // A service may have kept another's build in an earlier release.
         let is_shared =
-            |own: &&release::Image| steps.iter().filter_map(of).any(|one| one.name == own.name);
+            |own: &&release::Image| steps.iter().filter_map(of).any(|image| image.name == own.name);
         let shared = || steps.iter().find_map(of).filter(|_| is_new);
         of(step).or(own.filter(is_shared)).or_else(shared)
     }
@@ -206,7 +206,7 @@ impl<'a, 'b> Images<'a, 'b> {
             return Ok(None);
         }
         let released = kept.or(self.released(service));
-        image.ports = released.and_then(|one| one.port).into_iter().collect::<Vec<_>>();
+        image.ports = released.and_then(|image| image.port).into_iter().collect::<Vec<_>>();
         let pulls = |workload: &Value| {
             Container::of(marks::container(workload)).image_pull_policy() == "Always"
         };
@@ -265,7 +265,7 @@ impl<'a, 'b> Images<'a, 'b> {
             listed: &build.platforms,
             required: architecture(workload),
             of_data: of_data.as_deref(),
-            running: self.released(service).and_then(|one| one.arch.as_deref()),
+            running: self.released(service).and_then(|image| image.arch.as_deref()),
             builder: platform::BUILDER,
         };
         let platform = wishes.choose(&platforms, service)?;
@@ -340,7 +340,7 @@ impl Built<'_> {
             match catalog
                 .items
                 .iter()
-                .find(|one| one.record.name == local.name && one.nodes.len() >= copies)
+                .find(|entry| entry.record.name == local.name && entry.nodes.len() >= copies)
             {
                 Some(known) => {
                     print::note(&format!("The cluster already has {}", local.name));

@@ -125,10 +125,10 @@ async fn plan(
     let existing = words(&["volume", "ls", "--quiet"]).await?;
     let containers = containers(project).await?;
     let mut all = anonymous_volumes(project, &containers);
-    for claim in shared.iter().filter(|one| Replacement::of(one).is_none()) {
+    for claim in shared.iter().filter(|claim| Replacement::of(claim).is_none()) {
         match json::annotation(claim, VOLUME) {
             "" => {}
-            name if existing.iter().any(|one| one == name) => {
+            name if existing.iter().any(|word| word == name) => {
                 all.push((name.to_owned(), claim.clone()))
             }
             name => {
@@ -186,8 +186,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliE
         }
         Ok(())
     };
-    let replaced: Vec<_> =
-        imports.iter().filter(|one| one.replaces).map(|one| &*one.claim.key.name).collect();
+    let replaced: Vec<_> = imports
+        .iter()
+        .filter(|import| import.replaces)
+        .map(|import| &*import.claim.key.name)
+        .collect();
     Box::pin(claims::while_unused(cluster, &replaced, &live, args.timeout, work)).await
 }
 

@@ -40,11 +40,11 @@ impl Wishes<'_> {
         service: &str,
     ) -> Result<&'p str, CliError> {
         let is_allowed = |platform: &str| {
-            let is_listed =
-                self.listed.is_empty() || self.listed.iter().any(|one| one.starts_with(platform));
+            let is_listed = self.listed.is_empty()
+                || self.listed.iter().any(|listed| listed.starts_with(platform));
             is_listed && self.required.is_none_or(|arch| is_for(platform, arch))
         };
-        let allowed = platforms.iter().filter(|(one, _)| is_allowed(one));
+        let allowed = platforms.iter().filter(|(platform, _)| is_allowed(platform));
         let best = allowed.max_by_key(|(platform, nodes)| {
             let is = |wish: Option<&str>| wish.is_some_and(|arch| is_for(platform, arch));
             (is(self.of_data), is(self.running), **nodes, is(Some(self.builder)))
@@ -102,8 +102,9 @@ pub(super) async fn of_data(
         };
         let key = Key::new(Kind::PersistentVolumeClaim, &cluster.namespace, name);
         let stored = visible(cluster, &key).await?;
-        let is_it =
-            |one: &&Value| one.kind() == key.kind.info().name && one.metadata().name() == name;
+        let is_it = |object: &&Value| {
+            object.kind() == key.kind.info().name && object.metadata().name() == name
+        };
         let claim = stored.as_ref().or_else(|| shared.iter().find(is_it));
         nodes.extend(claim.map(|claim| json::annotation(claim, SELECTED_NODE).to_owned()));
     }

@@ -154,8 +154,8 @@ impl Inspector<'_> {
         pull: Pull,
     ) -> Result<Option<String>, CliError> {
         let service = &step.unit.name;
-        let released = self.basis.inherited().and_then(|one| one.images.get(service));
-        image.volumes = released.map(|one| one.volumes.clone());
+        let released = self.basis.inherited().and_then(|release| release.images.get(service));
+        image.volumes = released.map(|image| image.volumes.clone());
         let mut name = image.built.as_deref().unwrap_or(images::named(step)).to_owned();
         let is_pinned = follows_a_tag(step, image);
         image.pinned = self.pulled(step).or(self.released(step)).filter(|_| is_pinned);
@@ -225,7 +225,7 @@ impl Inspector<'_> {
         }
         let mut secrets = Vec::new();
         for name in names {
-            let new = self.logins.iter().find(|one| crate::json::name(one) == name);
+            let new = self.logins.iter().find(|login| crate::json::name(login) == name);
             secrets.extend(match new {
                 Some(secret) => Secret::deserialize(secret).ok(),
                 None => client.get(&self.cluster.key(Kind::Secret, &name)).await.ok(),

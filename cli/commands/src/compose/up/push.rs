@@ -93,7 +93,7 @@ impl Receiver {
                 layers.filter(|(_, plain)| !known.contains_key(plain)).map(|(layer, _)| layer);
             received.wanted =
                 new.chain([&manifest.config]).map(|blob| blob.digest.clone()).collect();
-            if received.wanted.iter().all(|one| received.blobs.contains_key(one)) {
+            if received.wanted.iter().all(|digest| received.blobs.contains_key(digest)) {
                 return received.assemble(image, &manifest, known).await;
             }
         }

@@ -79,7 +79,7 @@ pub(super) fn orphans(
     let removes = removes || project.is_on("COMPOSE_REMOVE_ORPHANS");
     let mut leaving = Vec::new();
     let mut staying = BTreeSet::new();
-    let is_written = |name: &str| target.services.iter().any(|one| one.name == name);
+    let is_written = |name: &str| target.services.iter().any(|service| service.name == name);
     let is_left_out = |name: &str| project.defines(name) && !is_written(name);
     for (key, object) in existing {
         let is_wanted = |name: &String| project.defines(name) || is_written(name);

@@ -164,7 +164,7 @@ async fn check_hosts(
         let name = json::name(ingress);
         routes.any(|route| route.served.name == name || route.redirected.name == name)
     };
-    for ingress in all.iter().filter(|one| !is_own(one)) {
+    for ingress in all.iter().filter(|ingress| !is_own(ingress)) {
         let has_root =
             |rule: &&IngressRule| rule.http().paths().iter().any(|path| path.path() == "/");
         let rules = Ingress::of(ingress).spec().rules().iter().filter(has_root);
@@ -265,7 +265,7 @@ async fn until_served(
         .load_balancer()
         .ingress()
         .iter()
-        .map(|one| one.ip())
+        .map(|ingress| ingress.ip())
         .collect();
     let hosts = site.hosts.join(" and ");
     print::note(&format!("DNS must lead {hosts} to {}", addresses.join(", ")));
@@ -308,7 +308,7 @@ async fn check_owner(cluster: &Cluster, key: &Key, site: &Site) -> Result<(), Cl
     };
     let state = format!("an Ingress of another namespace has the host name {host} too");
     if let Some(problem) =
-        blocking::first(&cluster.client, key).await.filter(|one| one.is_alarming())
+        blocking::first(&cluster.client, key).await.filter(|problem| problem.is_alarming())
     {
         return Err(CliError::Failed(format!("{state}; {}", blocking::line(&problem))));
     }
@@ -350,7 +350,7 @@ async fn until_certified(
                 .await
                 .unwrap_or_default();
             if let Some(event) =
-                events.iter().max_by_key(|one| Event::of(one).last_timestamp_text())
+                events.iter().max_by_key(|event| Event::of(event).last_timestamp_text())
             {
                 return Err(CliError::Failed(format!("{message}: {}", Event::of(event).message())));
             }

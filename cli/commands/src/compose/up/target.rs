@@ -20,23 +20,25 @@ pub(super) fn of(
     let desired = |objects: &[Value]| marks::desired(id, &known.namespace, objects);
     let mut shared = desired(&conversion.shared);
     // An existing claim may have been resized or moved, or be shared with another project.
-    shared.retain(|one| {
-        one.key.kind != Kind::PersistentVolumeClaim || !known.claims.contains(&*one.key.name)
+    shared.retain(|desired| {
+        desired.key.kind != Kind::PersistentVolumeClaim
+            || !known.claims.contains(&*desired.key.name)
     });
     let service = |step: &OrderedService| {
         let name = &step.unit.name;
         let objects = desired(&step.unit.objects);
         let mut waits = conversion.steps.iter().flat_map(|step| &step.after);
-        let is_awaited = waits.any(|one| one.name == *name && one.until == Until::Done);
+        let is_awaited =
+            waits.any(|dependency| dependency.name == *name && dependency.until == Until::Done);
         let role = match objects.first().map(|workload| workload.key.kind) {
             _ if step.unit.precedes.is_some() => Role::PreStart,
             Some(Kind::Pod) if is_awaited => Role::OneTime,
             _ => Role::Lasting,
         };
-        let after = step.after.iter().map(|one| Dependency {
-            name: one.name.clone(),
-            until: one.until,
-            is_required: one.is_required,
+        let after = step.after.iter().map(|dependency| Dependency {
+            name: dependency.name.clone(),
+            until: dependency.until,
+            is_required: dependency.is_required,
         });
         Service { name: name.clone(), objects, after: after.collect(), role }
     };
@@ -48,13 +50,15 @@ pub(super) fn locate(error: Error, project: &Project, target: &Target) -> CliErr
     let Error::Write { key, source } = error else {
         return error.into();
     };
-    let service =
-        target.services.iter().find(|service| service.objects.iter().any(|one| one.key == key));
+    let service = target
+        .services
+        .iter()
+        .find(|service| service.objects.iter().any(|desired| desired.key == key));
     let name = service.map_or("", |service| &service.name);
-    let wanted = target.objects().find(|one| one.key == key);
+    let wanted = target.objects().find(|desired| desired.key == key);
     let manifest = Manifest {
         place: project.place(&KeyPath::default().at("services").at(name)),
-        value: wanted.map(|one| one.value.clone()).unwrap_or_default(),
+        value: wanted.map(|desired| desired.value.clone()).unwrap_or_default(),
         key,
     };
     manifest.failed(source)

@@ -64,7 +64,7 @@ pub(crate) async fn obsolete(
         args.prune_allowlist.iter().map(|word| kind(word)).collect::<Result<Vec<_>, _>>()?;
     let kinds = if named.is_empty() { &KINDS[..] } else { &named };
     let namespaces: BTreeSet<_> =
-        manifests.iter().map(|one| &*one.key.namespace).chain([""]).collect();
+        manifests.iter().map(|manifest| &*manifest.key.namespace).chain([""]).collect();
     let options = args.selector.clone().map(ListOptions::labels).unwrap_or_default();
     let mut all = Vec::new();
     for &kind in kinds {
@@ -80,7 +80,7 @@ pub(crate) async fn obsolete(
             );
         }
     }
-    all.retain(|(key, _)| manifests.iter().all(|one| one.key != *key));
+    all.retain(|(key, _)| manifests.iter().all(|manifest| manifest.key != *key));
     Ok(all)
 }
 

@@ -29,7 +29,7 @@ pub(crate) async fn until_ready(
 async fn warn_about_routes(cluster: &Cluster, applied: &[Key]) {
     for key in applied.iter().filter(|key| matches!(key.kind, Kind::Service | Kind::Ingress)) {
         if let Some(problem) =
-            blocking::first(&cluster.client, key).await.filter(|one| one.is_alarming())
+            blocking::first(&cluster.client, key).await.filter(|problem| problem.is_alarming())
         {
             let name = resource::display(key.kind, &key.name);
             print::warning(&format!("{name} does not work: {}", blocking::line(&problem)));

@@ -40,16 +40,16 @@ pub(super) fn ingress(object: &Ingress, behind: &IngressBackends, sheet: &mut Sh
     let class = object.spec().ingress_class_name();
     sheet.field(0, "Ingress Class", class);
     let fallback = Some(object.spec().default_backend())
-        .filter(|one| one.exists())
-        .map_or_else(|| "<default>".to_owned(), |one| backend(one, behind));
+        .filter(|backend| backend.exists())
+        .map_or_else(|| "<default>".to_owned(), |other| backend(other, behind));
     sheet.field(0, "Default backend", &fallback);
     let tls = object.spec().tls();
     if !tls.is_empty() {
         sheet.heading(0, "TLS");
     }
-    for one in tls {
-        let hosts = joined(one, "/hosts", ",");
-        let text = match one.secret_name() {
+    for tls in tls {
+        let hosts = joined(tls, "/hosts", ",");
+        let text = match tls.secret_name() {
             "" => format!("SNI routes {hosts}"),
             secret => format!("{secret} terminates {hosts}"),
         };
@@ -77,15 +77,13 @@ fn backend(backend: &IngressBackend, behind: &IngressBackends) -> String {
         "" => backend.service().port().number().to_string(),
         word => word.to_owned(),
     };
-    let Some(service) = behind.services.iter().find(|one| json::name(one) == name) else {
+    let Some(service) = behind.services.iter().find(|service| json::name(service) == name) else {
         return format!("{name}:{port} (<error: services \"{name}\" not found>)");
     };
-    let found = service
-        .spec()
-        .ports()
-        .iter()
-        .find(|one| one.name() == port || one.port().to_string() == port);
-    let served = found.map_or_else(String::new, |one| backends(&behind.slices, name, one.name()));
+    let found = service.spec().ports().iter().find(|service_port| {
+        service_port.name() == port || service_port.port().to_string() == port
+    });
+    let served = found.map_or_else(String::new, |port| backends(&behind.slices, name, port.name()));
     format!("{name}:{port} ({served})")
 }
 

@@ -44,7 +44,7 @@ pub(super) fn backends(slices: &[EndpointSlice], service: &str, port: &str) -> S
         let ports = slice.ports();
         let numbers: Vec<i64> =
             ports.iter().filter(|found| found.name() == port).map(|found| found.port()).collect();
-        let ready = |one: &&Endpoint| one.conditions().ready_opt() != Some(false);
+        let ready = |endpoint: &&Endpoint| endpoint.conditions().ready_opt() != Some(false);
         for endpoint in slice.endpoints().iter().filter(ready) {
             for address in endpoint.addresses().iter() {
                 all.extend(numbers.iter().map(|port| format!("{address}:{port}")));
@@ -98,7 +98,10 @@ pub(super) fn service(object: &Service, slices: &[EndpointSlice], sheet: &mut Sh
 /// The IP addresses and hostnames in `status.loadBalancer`.
 pub(super) fn balancer(status: &LoadBalancerStatus) -> String {
     let all = status.ingress();
-    all.iter().map(|one| non_empty_or(one.ip(), one.hostname())).collect::<Vec<_>>().join(", ")
+    all.iter()
+        .map(|ingress| non_empty_or(ingress.ip(), ingress.hostname()))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// Describes an Endpoints object.
@@ -109,8 +112,10 @@ pub(super) fn endpoints(object: &Endpoints, sheet: &mut Sheet) {
         for (name, field) in
             [("Addresses", "/addresses"), ("NotReadyAddresses", "/notReadyAddresses")]
         {
-            let all: Vec<&str> =
-                json::items(subset, field).iter().map(|one| json::text(one, "/ip")).collect();
+            let all: Vec<&str> = json::items(subset, field)
+                .iter()
+                .map(|address| json::text(address, "/ip"))
+                .collect();
             sheet.field(1, name, &all.join(","));
         }
         ports(subset.ports(), 1, sheet);

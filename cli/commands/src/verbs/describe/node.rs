@@ -75,7 +75,8 @@ fn amount(amounts: &Value, resource: &str) -> Option<i64> {
 fn effective(pod: &Pod, part: &str, resource: &str) -> i64 {
     let spec = pod.spec();
     let of = |owner: &Value| amount(owner.get("resources")?.get(part)?, resource);
-    let sum = of(spec).unwrap_or_else(|| Requests::peak(spec, |one| of(one).unwrap_or(0)));
+    let sum =
+        of(spec).unwrap_or_else(|| Requests::peak(spec, |container| of(container).unwrap_or(0)));
     let overhead =
         if sum > 0 || part == "requests" { amount(spec.overhead(), resource) } else { None };
     sum.saturating_add(overhead.unwrap_or(0))
@@ -102,10 +103,10 @@ fn allocation(node: &Node, pods: &[Value], sheet: &mut Sheet) {
     let now = age::now();
     let mut rows = Vec::new();
     for pod in pods {
-        let one = std::slice::from_ref(pod);
+        let only_pod = std::slice::from_ref(pod);
         let mut row = vec![json::namespace(pod).to_owned(), json::name(pod).to_owned()];
-        row.extend(shares(node, one, "cpu"));
-        row.extend(shares(node, one, "memory"));
+        row.extend(shares(node, only_pod, "cpu"));
+        row.extend(shares(node, only_pod, "memory"));
         row.push(age::since(pod.metadata().creation_timestamp_text(), now));
         rows.push(row);
     }

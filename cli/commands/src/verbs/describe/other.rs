@@ -139,15 +139,16 @@ pub(super) fn quota(object: &ResourceQuota, sheet: &mut Sheet) {
 
 /// `scaleTargetRef` as `Scale Target Ref`. A key that is not a plain word stays as it is.
 fn title(name: &str) -> String {
-    if !name.chars().all(|one| one.is_ascii_alphanumeric()) {
+    if !name.chars().all(|character| character.is_ascii_alphanumeric()) {
         return name.to_owned();
     }
     let mut title = String::new();
-    for one in name.chars() {
-        if one.is_ascii_uppercase() && title.ends_with(|last: char| last.is_ascii_lowercase()) {
+    for character in name.chars() {
+        if character.is_ascii_uppercase() && title.ends_with(|last: char| last.is_ascii_lowercase())
+        {
             title.push(' ');
         }
-        title.push(if title.is_empty() { one.to_ascii_uppercase() } else { one });
+        title.push(if title.is_empty() { character.to_ascii_uppercase() } else { character });
     }
     title
 }

@@ -78,8 +78,8 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
         if ports.is_empty() {
             sheet.line(2, "To Port: <any> (traffic allowed to all ports)");
         }
-        for one in ports {
-            sheet.line(2, &format!("To Port: {}", port(one)));
+        for other in ports {
+            sheet.line(2, &format!("To Port: {}", port(other)));
         }
         let title = direction.peers_title;
         let peers = json::items(rule, direction.peers);
@@ -87,9 +87,9 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
             let any = format!("{title}: <any> (traffic not restricted by {role})");
             sheet.line(2, &any);
         }
-        for one in peers {
+        for other in peers {
             sheet.heading(2, title);
-            peer(one, sheet);
+            peer(other, sheet);
         }
     }
 }

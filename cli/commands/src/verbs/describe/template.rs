@@ -24,7 +24,7 @@ pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &m
         sheet.heading(level, heading);
         for item in containers {
             let name = json::text(item, "/name");
-            let status = statuses.iter().find(|one| json::text(one, "/name") == name);
+            let status = statuses.iter().find(|status| json::text(status, "/name") == name);
             sheet.heading(level + 1, name);
             container(Container::of(item), status, level + 2, sheet);
         }

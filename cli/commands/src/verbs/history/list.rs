@@ -43,9 +43,10 @@ pub(super) fn lines(changes: &[EditView], mut requests: &[Value]) -> Vec<String>
     let alone = |request| Row { change: None, request };
     let mut rows = Vec::new();
     for change in changes {
-        let own = requests.iter().rposition(|one| has_made(one, change));
+        let own = requests.iter().rposition(|request| has_made(request, change));
         let next_second = time(&change.time).after(Duration::from_secs(1));
-        let by_time = || requests.partition_point(|one| time(text(one, "/time")) < next_second);
+        let by_time =
+            || requests.partition_point(|request| time(text(request, "/time")) < next_second);
         let (earlier, later) = requests.split_at(own.unwrap_or_else(by_time));
         let mut later = later.iter();
         let request = own.and_then(|_| later.next()).unwrap_or(&Value::Null);
@@ -89,9 +90,9 @@ impl Row<'_> {
             (None, code @ 400..) => verb = format!("{} (unconfirmed: {code})", verb.trim_end()),
             _ => {}
         }
-        let when = time(self.change.map_or(text("/time"), |one| &one.time)).rfc3339();
-        let revision = self.change.map_or_else(|| "-".to_owned(), |one| one.revision.to_string());
-        let program = self.change.map_or("-", |one| &one.program);
+        let when = time(self.change.map_or(text("/time"), |edit| &edit.time)).rfc3339();
+        let revision = self.change.map_or_else(|| "-".to_owned(), |edit| edit.revision.to_string());
+        let program = self.change.map_or("-", |edit| &edit.program);
         let from = Some(text("/from")).filter(|from| !from.is_empty()).unwrap_or("-");
         [&when, &revision, program, &user, from, verb.trim_end(), text("/changed")]
             .map(printable)

@@ -50,7 +50,7 @@ pub(super) fn substitutes(
         .map(|(_, owner)| owner.metadata().creation_timestamp_text())
         .and_then(Millis::parse)
         .unwrap_or_default();
-    pods.retain(|one| one.pod.created_millis >= created.0);
+    pods.retain(|pod| pod.pod.created_millis >= created.0);
     if args.all_pods { pods } else { pods.pop().into_iter().collect() }
 }
 

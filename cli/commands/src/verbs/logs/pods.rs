@@ -83,30 +83,30 @@ impl<'a> Pods<'a> {
 
     /// The number of selected containers in pods that have not ended.
     pub(super) fn active(&self) -> usize {
-        self.pods.values().filter(|one| !one.ended.is_cancelled()).map(|one| one.logs.len()).sum()
+        self.pods.values().filter(|pod| !pod.ended.is_cancelled()).map(|pod| pod.logs.len()).sum()
     }
 
     /// Whether pods have run to completion, and no other pod is left.
     pub(super) fn have_finished(&self) -> bool {
         let mut pods = self.pods.values();
-        self.has_seen_finished && pods.all(|one| one.is_deleted || one.has_finished())
+        self.has_seen_finished && pods.all(|pod| pod.is_deleted || pod.has_finished())
     }
 
     /// Whether a run is waiting to be read.
     pub(super) fn has_due(&self) -> bool {
-        self.pods.values().any(|one| one.logs.iter().any(|log| one.is_due(log)))
+        self.pods.values().any(|pod| pod.logs.iter().any(|log| pod.is_due(log)))
     }
 
     /// Returns a run that is waiting to be read. Its position must be handed to [`Self::finish`].
     pub(super) fn take_due(&mut self) -> Option<(Run, Position)> {
         let began = self.began;
-        self.pods.values_mut().find_map(|one| {
-            let index = one.logs.iter().position(|log| one.is_due(log))?;
-            let (pod, log) = (&one.pod, one.logs.get_mut(index)?);
+        self.pods.values_mut().find_map(|followed| {
+            let index = followed.logs.iter().position(|log| followed.is_due(log))?;
+            let (pod, log) = (&followed.pod, followed.logs.get_mut(index)?);
             let current = current_run(pod, &log.container);
             let restart_count = log.next.max(current.unwrap_or(0) - EARLIER_RUNS_MAX);
             log.next = restart_count.saturating_add(1);
-            log.run_ended = one.ended.child_token();
+            log.run_ended = followed.ended.child_token();
             log.note_end(pod);
             let run = Run {
                 source: ContainerLog {
@@ -118,7 +118,7 @@ impl<'a> Pods<'a> {
                 restart_count,
                 initial: std::mem::take(&mut log.is_initial).then_some(began),
                 is_unconfirmed: current.is_none(),
-                pod_ended: one.ended.clone(),
+                pod_ended: followed.ended.clone(),
                 ended: log.run_ended.clone(),
             };
             Some((run, log.position.take()?))
@@ -137,7 +137,7 @@ impl<'a> Pods<'a> {
 
     /// Tells the readers that no status will confirm the end of their runs.
     pub(super) fn lose_watch(&self) {
-        self.pods.values().for_each(|one| one.ended.cancel());
+        self.pods.values().for_each(|pod| pod.ended.cancel());
     }
 
     pub(super) fn apply(&mut self, event: Event) {
@@ -169,16 +169,16 @@ impl<'a> Pods<'a> {
 
     /// Tells the readers of ended pods, and drops the deleted pods that have nothing left to read.
     fn note_ends(&mut self) {
-        for one in self.pods.values() {
-            self.has_seen_finished |= one.has_finished();
-            one.logs.iter().for_each(|log| log.note_end(&one.pod));
-            if one.is_deleted || one.pod.has_ended() {
-                one.ended.cancel();
+        for pod in self.pods.values() {
+            self.has_seen_finished |= pod.has_finished();
+            pod.logs.iter().for_each(|log| log.note_end(&pod.pod));
+            if pod.is_deleted || pod.pod.has_ended() {
+                pod.ended.cancel();
             }
         }
-        self.pods.retain(|_, one| {
-            let is_open = |log: &Log| log.position.is_none() || one.is_due(log);
-            !one.is_deleted || one.logs.iter().any(is_open)
+        self.pods.retain(|_, followed| {
+            let is_open = |log: &Log| log.position.is_none() || followed.is_due(log);
+            !followed.is_deleted || followed.logs.iter().any(is_open)
         });
     }
 }

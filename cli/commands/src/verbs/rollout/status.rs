@@ -41,13 +41,14 @@ async fn follow(
             State::Waiting(text) => text,
         };
         if next_question <= Instant::now() {
-            problem = blocking::first(&cluster.client, key).await.filter(|one| !one.is_passing());
+            problem =
+                blocking::first(&cluster.client, key).await.filter(|problem| !problem.is_passing());
             next_question = Instant::now() + blocking::INTERVAL;
         }
         // A problem's text has times and counts, which are no news.
-        let news = Some((waiting.clone(), problem.as_ref().map(|one| one.cause)));
+        let news = Some((waiting.clone(), problem.as_ref().map(|problem| problem.cause)));
         if news != told {
-            let cause = problem.as_ref().map(|one| format!(" ({})", blocking::line(one)));
+            let cause = problem.as_ref().map(|problem| format!(" ({})", blocking::line(problem)));
             print::line(&format!("{waiting}{}", cause.unwrap_or_default()))?;
             told = news;
         }

@@ -118,27 +118,29 @@ fn copy(
 ) -> Result<Value, CliError> {
     let mut containers = pod.spec().containers().to_vec();
     for (name, image) in &args.set_image {
-        let mut named =
-            containers.iter_mut().filter(|one| name == "*" || one.name() == name).peekable();
+        let mut named = containers
+            .iter_mut()
+            .filter(|container| name == "*" || container.name() == name)
+            .peekable();
         named
             .peek()
             .ok_or_else(|| CliError::Usage(format!("the pod has no container {name:?}")))?;
-        named.for_each(|one| overlay(one, json!({"image": image})));
+        named.for_each(|container| overlay(container, json!({"image": image})));
     }
-    for one in &mut containers {
-        remove(one, &["livenessProbe", "readinessProbe", "startupProbe"]);
+    for container in &mut containers {
+        remove(container, &["livenessProbe", "readinessProbe", "startupProbe"]);
     }
     let is_described =
         !args.command.is_empty() || !args.env.is_empty() || args.stdio.container.is_some();
-    match containers.iter_mut().find(|one| one.get("name") == debugger.get("name")) {
-        Some(one) => {
+    match containers.iter_mut().find(|container| container.get("name") == debugger.get("name")) {
+        Some(container) => {
             let replaced: &[&str] = match (args.command.is_empty(), args.arguments_only) {
                 (true, _) => &[],
                 (false, true) => &["args"],
                 (false, false) => &["command", "args"],
             };
-            remove(one, replaced);
-            overlay(one, debugger.into());
+            remove(container, replaced);
+            overlay(container, debugger.into());
         }
         None if args.image.is_some() => containers.push(debugger),
         None if is_described => {

@@ -61,7 +61,7 @@ fn ports(text: &str, pod: &Pod, service: Option<&Value>) -> Option<(u16, u16)> {
             .spec()
             .containers()
             .iter()
-            .flat_map(|one| one.ports())
+            .flat_map(|container| container.ports())
             .find(|port| port.name_json() == name)?;
         number(port, "/containerPort")
     };

@@ -86,6 +86,6 @@ pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
         field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));
     lists
         .flat_map(|(_, list)| field::items(list, ""))
-        .find(|one| text(one, "/name") == name)
+        .find(|container| text(container, "/name") == name)
         .unwrap_or(&Value::Null)
 }

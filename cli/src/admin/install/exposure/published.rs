@@ -24,7 +24,7 @@ fn port(number: i64, protocol: &str) -> Option<Port> {
 
 /// The ports that nftables rules open, whether or not a socket listens there.
 pub(super) fn by_rules(objects: &Objects) -> Vec<Exposed> {
-    let services = objects.services.iter().flat_map(|one| service(one, &objects.node));
+    let services = objects.services.iter().flat_map(|other| service(other, &objects.node));
     let pods = objects.pods.iter().filter(|pod| !pod.spec().host_network());
     services
         .chain(pods.flat_map(host_ports))
@@ -63,9 +63,12 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
         }));
     };
     let entries = service.spec().ports().iter();
-    let ports: Vec<_> =
-        entries.clone().filter_map(|one| port(one.port(), one.protocol())).collect();
-    let node_ports = entries.filter_map(|one| port(one.node_port(), one.protocol()));
+    let ports: Vec<_> = entries
+        .clone()
+        .filter_map(|service_port| port(service_port.port(), service_port.protocol()))
+        .collect();
+    let node_ports =
+        entries.filter_map(|service_port| port(service_port.node_port(), service_port.protocol()));
     add(&node_ports.into_iter().collect::<Vec<_>>(), ALL, "nodePort");
     for address in service.spec().external_ips().iter().flat_map(str::parse) {
         add(&ports, address, "externalIPs");
@@ -77,7 +80,8 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
         match (entry.ports(), address.parse()) {
             ([], Ok(address)) => add(&ports, address, "LoadBalancer"),
             (served, Ok(_)) if is_own => {
-                let served = served.iter().filter_map(|one| port(one.port(), one.protocol()));
+                let served =
+                    served.iter().filter_map(|status| port(status.port(), status.protocol()));
                 add(&served.into_iter().collect::<Vec<_>>(), ALL, "LoadBalancer");
             }
             _ => {}
@@ -87,8 +91,12 @@ fn service(service: &Service, node: &Node) -> Vec<Exposed> {
 }
 
 pub(super) fn gateway(ingresses: &[Ingress]) -> String {
-    let names =
-        ingresses.iter().take(NAMED_MAX).map(|one| named(one)).collect::<Vec<_>>().join(", ");
+    let names = ingresses
+        .iter()
+        .take(NAMED_MAX)
+        .map(|ingress| named(ingress))
+        .collect::<Vec<_>>()
+        .join(", ");
     match ingresses.len() {
         0 => "the gateway".to_owned(),
         1..=NAMED_MAX => format!("the gateway: ingress {names}"),

@@ -38,7 +38,7 @@ fn planned_in(
         stored: (!words.is_empty()).then(|| settings(words)),
         ..Existing::default()
     });
-    let flags = |one: &Service| one.settings.to_flags(&flags_of(one.role)).join(" ");
+    let flags = |service: &Service| service.settings.to_flags(&flags_of(service.role)).join(" ");
     match plan(&request, &Machine { server, agent }) {
         Ok(services) => services.iter().map(flags).collect::<Vec<_>>().join(" | "),
         Err(why) => why,

@@ -37,8 +37,8 @@ pub(super) fn find(state: &State, problems: &Problems, now: Millis) -> Vec<Findi
             found.push(unavailable(config, &evidence, remedy.to_owned()));
         }
     }
-    for service in
-        balanced(state).filter(|one| one.meta().deletion.is_none() && is_older(one, SERVICE_WAIT))
+    for service in balanced(state)
+        .filter(|object| object.meta().deletion.is_none() && is_older(object, SERVICE_WAIT))
     {
         let value = service.parse::<Service>();
         if value.spec().type_() != "LoadBalancer" || !value.spec().load_balancer_class().is_empty()

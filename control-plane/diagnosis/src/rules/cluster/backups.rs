@@ -134,7 +134,7 @@ mod tests {
             let state = State::restore(Revision(1), [Object::from_value(config).unwrap()]);
             let mut stored = Stored::get(&state, "s").unwrap();
             stored.status.last_run = Some(Run { append_only, ..Run::default() });
-            assert_eq!(check(&stored, now).map(|one| one.cause), expected, "{case}");
+            assert_eq!(check(&stored, now).map(|finding| finding.cause), expected, "{case}");
         }
     }
 }

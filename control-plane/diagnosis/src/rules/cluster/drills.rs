@@ -68,7 +68,7 @@ mod tests {
         ];
         for (name, drill, hours, expected) in cases {
             let found = check("shop", drill, Millis(hours * 3_600_000));
-            assert_eq!(found.map(|one| one.cause), expected, "{name}");
+            assert_eq!(found.map(|finding| finding.cause), expected, "{name}");
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn node(
     let is_ready = node.node().is_some_and(|view| view.ready);
     // The rest finds nothing if `Ready` is the only true condition.
     let status = node.parse_status::<NodeStatus>();
-    let holding = status.conditions().iter().filter(|one| one.status() == "True");
+    let holding = status.conditions().iter().filter(|condition| condition.status() == "True");
     if is_ready && holding.count() == 1 {
         return measured.into_iter().chain(unsteady(node)).collect();
     }
@@ -248,7 +248,9 @@ const FREE_SPACE: &str = "Free space on the machine, or enlarge its disk.";
 fn disk_pressure(node: &Object, value: &Value, measured: Option<&Finding>) -> Option<Finding> {
     let found = holds(value, "DiskPressure", "True")?;
     let extent = measured
-        .map_or("The node reports disk pressure, and gets no new pods.", |one| &one.evidence);
+        .map_or("The node reports disk pressure, and gets no new pods.", |finding| {
+            &finding.evidence
+        });
     let evidence = format!("{extent} {}", found.message());
     Some(critical(Cause::DiskFilling, node, found, evidence.trim_end(), FREE_SPACE.to_owned()))
 }
@@ -261,9 +263,10 @@ fn memory_pressure(node: &Object, value: &Value) -> Option<Finding> {
 
 /// A clock that differs from those of most machines or, if no majority agrees, from any other.
 pub(super) fn clock(machine: &Reference, skew_millis: i64, all: &[(&str, i64)]) -> Option<Finding> {
-    let differs = |one: i64, other: i64| Duration::from_millis(one.abs_diff(other)) > SKEW_MAX;
-    let has_majority = |(_, one): &&(&str, i64)| {
-        2 * all.iter().filter(|(_, other)| !differs(*one, *other)).count() > all.len()
+    let differs =
+        |offset: i64, other: i64| Duration::from_millis(offset.abs_diff(other)) > SKEW_MAX;
+    let has_majority = |(_, offset): &&(&str, i64)| {
+        2 * all.iter().filter(|(_, other)| !differs(*offset, *other)).count() > all.len()
     };
     let (whose, other) = match all.iter().find(has_majority) {
         Some((_, other)) => ("those of most machines".to_owned(), *other),

@@ -24,16 +24,16 @@ fn missing(state: &State, object: &Object, record: &Record) -> Option<Finding> {
     let namespace = &object.key().namespace;
     let project = object.meta().labels.get(LABEL)?;
     let current = record.current();
-    let current = current.filter(|one| *one.namespace == **namespace)?;
-    let is_own = |one: &&Object| one.meta().labels.get(COMPOSE_PROJECT) == Some(project);
+    let current = current.filter(|release| *release.namespace == **namespace)?;
+    let is_own = |object: &&Object| object.meta().labels.get(COMPOSE_PROJECT) == Some(project);
     let own = |kind| state.list(kind, Some(namespace)).filter(is_own);
     let workloads: Vec<_> = WORKLOADS.into_iter().flat_map(own).collect();
     let is_down = workloads.is_empty() && own(Kind::Service).next().is_none();
-    if is_down || record.attempts().any(|one| !one.left.is_empty()) {
+    if is_down || record.attempts().any(|release| !release.left.is_empty()) {
         return None;
     }
     let mut lost: Vec<_> = current.services.iter().map(String::as_str).collect();
-    lost.retain(|name| workloads.iter().all(|one| *one.key().name != **name));
+    lost.retain(|name| workloads.iter().all(|workload| *workload.key().name != **name));
     for service in own(Kind::Service).map(Object::to_value) {
         lost.retain(|name| current.stop_mark(name) != annotation(&service, STOPPED));
     }

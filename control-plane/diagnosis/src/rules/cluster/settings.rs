@@ -13,17 +13,20 @@ use crate::text::command;
 pub(super) fn find(state: &State) -> Vec<Finding> {
     let has_settings = |kind: &Kind| ALL.iter().any(|setting| setting.kinds().contains(kind));
     let objects = Kind::all().filter(has_settings).flat_map(|kind| state.list(kind, None));
-    let own =
-        objects.filter(|one| one.meta().controller().is_none() && one.meta().deletion.is_none());
+    let own = objects
+        .filter(|object| object.meta().controller().is_none() && object.meta().deletion.is_none());
     own.filter_map(examine).collect()
 }
 
 fn examine(object: &Object) -> Option<Finding> {
-    let has_one =
-        may_contain(object, "skiff.io/") && ALL.iter().any(|one| may_contain(object, one.key()));
+    let has_one = may_contain(object, "skiff.io/")
+        && ALL.iter().any(|setting| may_contain(object, setting.key()));
     let all = has_one.then(|| invalid(object.kind(), &object.to_value()))?;
-    let sentences = all.iter().map(|one| {
-        format!("{} is {:?}, which has no effect: it {}.", one.field, one.text, one.invalid)
+    let sentences = all.iter().map(|setting| {
+        format!(
+            "{} is {:?}, which has no effect: it {}.",
+            setting.field, setting.text, setting.invalid
+        )
     });
     let evidence = sentences.into_iter().collect::<Vec<_>>().join(" ");
     let remedy = format!("Correct or remove it: {}", command("edit", object.key()));

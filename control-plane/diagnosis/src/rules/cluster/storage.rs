@@ -99,8 +99,8 @@ fn ambiguity(claim: &Object, volume: &Value, rivals: &[Point]) -> Option<Finding
     let key = claim.key();
     let rival = rivals
         .iter()
-        .filter(|one| one.claim == points::name_of(key))
-        .min_by_key(|one| one.standing == Standing::Outdated)?;
+        .filter(|point| point.claim == points::name_of(key))
+        .min_by_key(|point| point.standing == Standing::Outdated)?;
     let location = &rival.location;
     let evidence = format!(
         "Node {} has other data of this claim, which may be newer: {location}.",

@@ -78,7 +78,7 @@ impl Container<'_> {
                     (precedes(created) || precedes(failed)) && path.starts_with("data")
                 }
             };
-            let field = change.fields.iter().find(|one| is_relevant(&one.path))?.clone();
+            let field = change.fields.iter().find(|change| is_relevant(&change.path))?.clone();
             Some((key.clone(), change, field))
         })
     }

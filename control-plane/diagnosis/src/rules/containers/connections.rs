@@ -26,7 +26,10 @@ impl<'a> Container<'a> {
         let other = if pod.value.spec().host_network() {
             format!("all programs of node {}", pod.value.spec().node_name())
         } else {
-            format!("container {}", self.others().find(|one| one.running_since().is_some())?.name)
+            format!(
+                "container {}",
+                self.others().find(|container| container.running_since().is_some())?.name
+            )
         };
         let problem = self.at(Cause::PortConflict, "", &format!("shares its ports with {other}"));
         Some(problem.fix(pod.advise("Make one of them listen on another port")).guessed())
@@ -51,7 +54,7 @@ impl<'a> Container<'a> {
     /// The configured addresses that an error names, or else those of the cluster that only the error shows.
     fn named_in(&self, output: &Output, line: &str) -> Vec<Address> {
         let ips = line
-            .split(|one| !is_host_character(one))
+            .split(|character| !is_host_character(character))
             .filter(|word| word.parse::<Ipv4Addr>().is_ok());
         let bare =
             ips.filter(|ip| !line.contains(&format!("{ip}:"))).map(|ip| Address::logged(ip, None));
@@ -61,22 +64,26 @@ impl<'a> Container<'a> {
             ips.any(|ip| output.names(&ip.to_string()))
         };
         let mut named = self.environment().addresses();
-        named.retain(|one| match self.destination(&one.host) {
-            _ if output.names(&one.host) => true,
+        named.retain(|address| match self.destination(&address.host) {
+            _ if output.names(&address.host) => true,
             Destination::Service(service) => has_ip(service),
             Destination::Loopback => output.names("127.0.0.1"),
             Destination::Missing(_) | Destination::Peer(..) | Destination::Outside => false,
         });
-        for address in named.iter_mut().filter(|one| one.port.is_none()) {
-            address.port =
-                quoted.iter().find(|one| one.host == address.host).and_then(|one| one.port);
+        for address in named.iter_mut().filter(|address| address.port.is_none()) {
+            address.port = quoted
+                .iter()
+                .find(|other| other.host == address.host)
+                .and_then(|address| address.port);
         }
         if named.is_empty() {
-            named.extend(quoted.into_iter().filter(|one| match self.destination(&one.host) {
-                Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
-                Destination::Missing(_) => one.host.contains(".svc"),
-                Destination::Outside => one.host.parse::<Ipv4Addr>().is_ok(),
-            }));
+            named.extend(quoted.into_iter().filter(
+                |address| match self.destination(&address.host) {
+                    Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
+                    Destination::Missing(_) => address.host.contains(".svc"),
+                    Destination::Outside => address.host.parse::<Ipv4Addr>().is_ok(),
+                },
+            ));
         }
         named
     }
@@ -127,7 +134,7 @@ impl<'a> Container<'a> {
         // A forecast shows only new problems, so an address that was never used does not disturb it.
         let is_forecast = rules.purpose == Purpose::Forecast;
         let addresses = self.environment().addresses();
-        addresses.iter().filter(|one| one.is_own || is_forecast).find_map(|address| {
+        addresses.iter().filter(|address| address.is_own || is_forecast).find_map(|address| {
             match self.destination(&address.host) {
                 Destination::Service(service) => self
                     .wrong_resolver(address, &Output::default())
@@ -209,11 +216,11 @@ impl<'a> Container<'a> {
         let Some(port) = address.port.filter(|_| value.spec().type_() != "ExternalName") else {
             return Ok(None);
         };
-        let by = |field: &str| ports.iter().position(|one| one[field] == port);
+        let by = |field: &str| ports.iter().position(|service_port| service_port[field] == port);
         let summary = match (value.spec().cluster_ip() == "None", by("port")) {
             (false, Some(index)) => return Ok(Some(index)),
             (false, None) => {
-                let known = listed(ports.iter().map(|one| one.port_json()));
+                let known = listed(ports.iter().map(|port| port.port_json()));
                 let note = by("targetPort").map_or("", |_| " That is its targetPort.");
                 format!("Service {} has no port {port}, only {known}.{note}", key.name)
             }
@@ -267,7 +274,9 @@ impl<'a> Container<'a> {
             address.port.is_none_or(|port| other.declared_ports().any(|own| own == port))
         };
         let server = self.others().find(|other| !other.is_init && has_port(other));
-        if let Some(server) = server.filter(|one| self.is_init && one.running_since().is_none()) {
+        if let Some(server) =
+            server.filter(|container| self.is_init && container.running_since().is_none())
+        {
             let what = format!(
                 "waits for container {} of its own pod, which starts only after it",
                 server.name
@@ -293,11 +302,11 @@ impl<'a> Container<'a> {
     /// An address of the pod itself, although none of its containers has that port, and a Service does.
     pub(super) fn local_address(&self) -> Option<Problem> {
         let is_own = |port: u16| {
-            self.pod.containers().any(|one| one.declared_ports().any(|own| own == port))
+            self.pod.containers().any(|container| container.declared_ports().any(|own| own == port))
         };
-        self.environment().addresses().into_iter().find_map(|one| {
-            let is_local = matches!(self.destination(&one.host), Destination::Loopback);
-            (is_local && !one.port.is_some_and(is_own)).then(|| self.meant_service(&one))?
+        self.environment().addresses().into_iter().find_map(|address| {
+            let is_local = matches!(self.destination(&address.host), Destination::Loopback);
+            (is_local && !address.port.is_some_and(is_own)).then(|| self.meant_service(&address))?
         })
     }
 
@@ -315,12 +324,9 @@ impl<'a> Container<'a> {
             let is_own =
                 service.service().is_some_and(|view| view.selects(&pod.object.meta().labels));
             !is_own
-                && service
-                    .parse::<Service>()
-                    .spec()
-                    .ports()
-                    .iter()
-                    .any(|one| address.port.is_none_or(|port| *one.port_json() == port))
+                && service.parse::<Service>().spec().ports().iter().any(|service_port| {
+                    address.port.is_none_or(|port| *service_port.port_json() == port)
+                })
         };
         only(pod.rules.list(Kind::Service, &pod.object.key().namespace).into_iter().filter(offers))
     }

@@ -23,10 +23,9 @@ impl Container<'_> {
     pub(super) fn limited(&self) -> Option<Problem> {
         let pod = self.pod;
         let health = pod.rules.node_health(pod.object.pod()?.node.as_ref()?)?;
-        let own = health
-            .limited
-            .iter()
-            .find(|one| one.pod == pod.object.meta().uid.as_str() && one.container == self.name)?;
+        let own = health.limited.iter().find(|limited| {
+            limited.pod == pod.object.meta().uid.as_str() && limited.container == self.name
+        })?;
         if own.oom_kills > 0 {
             let what = format!(
                 "has lost {} process(es) to the OOM killer in the last five minutes.",
@@ -76,15 +75,14 @@ impl Container<'_> {
             return problem.fix("Find what uses the memory: skiff top pod -A --sort-by memory");
         }
         let environment = self.environment();
-        let in_memory = environment
-            .mounts
-            .iter()
-            .filter(|one| Volume::of(at(&pod.value, &one.volume)).empty_dir().medium() == "Memory");
+        let in_memory = environment.mounts.iter().filter(|mount| {
+            Volume::of(at(&pod.value, &mount.volume)).empty_dir().medium() == "Memory"
+        });
         let variables = environment
             .variables
             .values()
-            .filter(|one| !one.is_secret())
-            .filter_map(|one| one.value.as_ref());
+            .filter(|variable| !variable.is_secret())
+            .filter_map(|variable| variable.value.as_ref());
         let mut words = variables
             .chain(environment.arguments.iter().map(|(word, _)| word))
             .flat_map(|line| line.split(' '));
@@ -96,10 +94,10 @@ impl Container<'_> {
         let related = [
             pod.defaulted(&self.field(MEMORY)),
             in_memory
-                .map(|one| {
+                .map(|mount| {
                     format!(
                         "The files in its volume {} count as memory, because its medium is Memory.",
-                        one.name
+                        mount.name
                     )
                 })
                 .next(),
@@ -119,11 +117,11 @@ impl Container<'_> {
         let environment = self.environment();
         let mut mounts = environment.mounts.iter();
         let named = paths(line).find_map(|path| environment.mount_of(path));
-        if let Some(mount) = named.or_else(|| mounts.find(|one| self.shortage(one).is_some())) {
+        if let Some(mount) = named.or_else(|| mounts.find(|mount| self.shortage(mount).is_some())) {
             return Some(self.filled(mount).seen_all(self.shortage(mount)));
         }
         let mut words = environment.arguments.iter().map(|(word, _)| word.as_str()).chain([line]);
-        words.find(|one| one.contains(SHARED_MEMORY) || one.contains("shared memory"))?;
+        words.find(|word| word.contains(SHARED_MEMORY) || word.contains("shared memory"))?;
         let problem = self.at(
             Cause::SharedMemoryFull,
             "/volumeMounts",

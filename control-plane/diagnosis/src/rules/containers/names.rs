@@ -33,7 +33,9 @@ impl<'a> Container<'a> {
                 Destination::Loopback
             } else {
                 services
-                    .find(|one| one.service().is_some_and(|view| view.cluster_ips.contains(&ip)))
+                    .find(|service| {
+                        service.service().is_some_and(|view| view.cluster_ips.contains(&ip))
+                    })
                     .map_or(Destination::Outside, Destination::Service)
             };
         }
@@ -75,7 +77,7 @@ impl<'a> Container<'a> {
     }
 
     fn has_alias(&self, host: &str) -> bool {
-        self.pod.value.spec().host_aliases().iter().any(|one| one.hostnames().contains(host))
+        self.pod.value.spec().host_aliases().iter().any(|alias| alias.hostnames().contains(host))
     }
 
     /// A problem whose summary continues "The variable X names HOST,".
@@ -113,7 +115,7 @@ impl<'a> Container<'a> {
             .spec()
             .host_aliases()
             .iter()
-            .find(|one| *one.ip_json() == **host || one.hostnames().contains(host));
+            .find(|alias| *alias.ip_json() == **host || alias.hostnames().contains(host));
         if let Some(alias) = alias {
             let summary = format!(
                 "The pod's hostAliases send {} to {}, in place of DNS.",

@@ -75,7 +75,7 @@ impl Container<'_> {
         };
         let runs = format!("runs as user {}", user.name.as_deref().unwrap_or("root"));
         if let Some((mount, (pointer, mode))) =
-            mount.and_then(|one| Some((one, self.mode_of(one)?)))
+            mount.and_then(|mount| Some((mount, self.mode_of(mount)?)))
         {
             let what = format!(
                 "{runs}, and the files of {} belong to root, with the mode {mode:04o}",
@@ -157,7 +157,8 @@ impl Container<'_> {
     fn written_elsewhere(&self, path: &str) -> Option<Problem> {
         self.others().find_map(|other| {
             let mut named = other.environment().arguments.iter().flat_map(|(word, _)| paths(word));
-            let theirs = named.find(|one| *one != path && file_name(one) == file_name(path))?;
+            let theirs =
+                named.find(|other| *other != path && file_name(other) == file_name(path))?;
             let summary = other.sentence(&format!("has that file at {theirs}"));
             Some(self.wrong_mount(&self.field("/volumeMounts"), summary))
         })
@@ -195,8 +196,8 @@ impl Container<'_> {
             return Some(self.wrong_mount(&format!("{}/mountPath", mount.pointer), summary));
         }
         let mut volumes = each(&self.pod.value, "/spec/volumes");
-        let unused =
-            volumes.find(|volume| environment.mounts.iter().all(|one| one.volume != *volume))?;
+        let unused = volumes
+            .find(|volume| environment.mounts.iter().all(|mount| mount.volume != *volume))?;
         let name = text(at(&self.pod.value, &unused), "/name");
         let summary = self.sentence(&format!("does not mount the pod's volume {name}"));
         Some(self.wrong_mount(&self.field("/volumeMounts"), summary))
@@ -208,7 +209,7 @@ impl Container<'_> {
             .environment()
             .mounts
             .iter()
-            .filter(|one| !one.sources.is_empty() && !one.is_partial);
+            .filter(|mount| !mount.sources.is_empty() && !mount.is_partial);
         known.find_map(|mount| {
             let title = mount.title();
             let summary = if mount.sub_path.is_empty() {

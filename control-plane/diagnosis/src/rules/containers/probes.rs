@@ -126,7 +126,11 @@ impl Container<'_> {
 
     /// A pod of a release that has not passed the check of its first answer.
     fn held_back(&self, ran: Duration) -> Option<Problem> {
-        let check = self.pod.value.condition(FIRST_ANSWER).filter(|one| one.status() == "False")?;
+        let check = self
+            .pod
+            .value
+            .condition(FIRST_ANSWER)
+            .filter(|condition| condition.status() == "False")?;
         let answer = check.message();
         if ran < PATIENCE {
             return Some(self.pod.starting().seen(answer));

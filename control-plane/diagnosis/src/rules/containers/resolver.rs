@@ -20,17 +20,16 @@ impl Container<'_> {
             return None;
         }
         let own = Address::all_in(proxy.value.as_ref()?).next()?;
-        let exempt = find("no_proxy").map_or(Some(""), |one| one.value.as_deref())?;
+        let exempt = find("no_proxy").map_or(Some(""), |variable| variable.value.as_deref())?;
         let is_exempt = |host: &str| {
-            exempt
-                .split(',')
-                .map(str::trim)
-                .any(|one| one == "*" || (!one.is_empty() && host.ends_with(one)))
+            exempt.split(',').map(str::trim).any(|exception| {
+                exception == "*" || (!exception.is_empty() && host.ends_with(exception))
+            })
         };
         let (address, _) = self
             .dependencies()
             .into_iter()
-            .find(|(one, _)| one.host != own.host && !is_exempt(&one.host))?;
+            .find(|(address, _)| address.host != own.host && !is_exempt(&address.host))?;
         let what = format!(
             "sends requests for the Service {} to a proxy, because no_proxy does not cover that name",
             address.host

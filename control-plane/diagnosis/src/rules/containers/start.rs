@@ -82,7 +82,7 @@ impl Container<'_> {
         let problem = match self.needless_pull() {
             Some(problem) => problem,
             None if fault == PullFault::Denied => of_secret.unwrap_or_else(general),
-            None => general().seen_all(of_secret.map(|one| one.summary)),
+            None => general().seen_all(of_secret.map(|problem| problem.summary)),
         };
         problem.seen(format!("{reason}: {message}"))
     }
@@ -124,7 +124,7 @@ impl Container<'_> {
                 return Some(pod.dangling(Cause::ImagePullFailing, &key, &pointer));
             }
             let secret = Some(pod.rules.get(&key)?.parse::<Secret>())
-                .filter(|one| one.type_() != "kubernetes.io/dockercfg")?;
+                .filter(|secret| secret.type_() != "kubernetes.io/dockercfg")?;
             let config = base64::engine::general_purpose::STANDARD
                 .decode(secret.data().text(".dockerconfigjson"))
                 .ok()?;
@@ -309,7 +309,7 @@ impl Container<'_> {
         let mount = environment
             .mounts
             .iter()
-            .find(|one| is_searched(&one.path) && one.backing != Backing::Other)?;
+            .find(|mount| is_searched(&mount.path) && mount.backing != Backing::Other)?;
         Some(self.covering(mount))
     }
 

@@ -12,7 +12,7 @@ use crate::text::intended;
 /// Whether a word has the form of a variable's name, and not that of a constant such as `MODULE_NOT_FOUND`.
 fn is_variable_name(word: &str) -> bool {
     word.contains('_')
-        && word.starts_with(|one: char| one.is_ascii_uppercase())
+        && word.starts_with(|character: char| character.is_ascii_uppercase())
         && !word.contains(char::is_lowercase)
 }
 
@@ -55,7 +55,7 @@ impl Container<'_> {
             .environment()
             .variables
             .values()
-            .find(|one| one.origin == *origin)?
+            .find(|variable| variable.origin == *origin)?
             .overrides
             .as_ref()?;
         Some(format!("It overrides another value in {}.", place_of(other)))
@@ -75,8 +75,8 @@ impl Container<'_> {
         let own = |variable, what: &str, advice| {
             Some(self.about_variable(Cause::VariableMissing, variable, what, advice))
         };
-        let has_line = |one: &&Variable| {
-            let mut lines = one.value.iter().flat_map(|value| value.lines());
+        let has_line = |variable: &&Variable| {
+            let mut lines = variable.value.iter().flat_map(|value| value.lines());
             lines.any(|line| {
                 line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['=', ':']))
             })
@@ -102,7 +102,7 @@ impl Container<'_> {
         let mut sources = [Kind::ConfigMap, Kind::Secret]
             .into_iter()
             .flat_map(|kind| pod.rules.list(kind, namespace));
-        let has_key = |one: &&Object| matches!(pod.reader().content(one.key()), Content::Entries(all) if all.contains_key(name));
+        let has_key = |source: &&Object| matches!(pod.reader().content(source.key()), Content::Entries(all) if all.contains_key(name));
         let source = sources.find(has_key)?.key();
         let what = format!(
             "has no variable {name}; {} {} has that key, but the container does not read it",
@@ -129,17 +129,17 @@ impl Container<'_> {
 
     /// A variable with a defect that the error names or quotes.
     pub(super) fn malformed_value(&self, output: &Output) -> Option<Problem> {
-        let found = self.environment().variables.values().find_map(|one| {
-            let value = one.value.as_deref()?;
+        let found = self.environment().variables.values().find_map(|variable| {
+            let value = variable.value.as_deref()?;
             let defect = Defect::of(value)?;
             let is_meant = match &defect {
-                Defect::Unexpanded(inner) => output.names(&one.name) || output.names(inner),
+                Defect::Unexpanded(inner) => output.names(&variable.name) || output.names(inner),
                 Defect::Padded | Defect::Quoted | Defect::Empty => {
-                    output.names(&one.name) || output.names(value.trim())
+                    output.names(&variable.name) || output.names(value.trim())
                 }
                 Defect::Encoded => output.names(value) && value.len() > 11,
             };
-            is_meant.then(|| self.defective(one, &defect))
+            is_meant.then(|| self.defective(variable, &defect))
         });
         found.or_else(|| self.service_link(output))
     }
@@ -154,7 +154,7 @@ impl Container<'_> {
             .environment()
             .variables
             .values()
-            .find(|one| one.value.as_deref().is_some_and(is_quoted))?;
+            .find(|variable| variable.value.as_deref().is_some_and(is_quoted))?;
         Some(self.about_variable(
             Cause::BadVariable,
             variable,
@@ -183,25 +183,30 @@ impl Container<'_> {
     pub(super) fn rejected_login(&self, output: &Output) -> Option<Problem> {
         output.about(Complaint::Login)?;
         let servers: Vec<_> =
-            self.servers().into_iter().map(|one| self.pod.rules.open(one)).collect();
+            self.servers().into_iter().map(|server| self.pod.rules.open(server)).collect();
         let stale_server = || {
             servers.iter().find_map(|pod| {
-                Some(pod.containers().find_map(|one| one.stale())?.below(pod.object.key()))
+                Some(
+                    pod.containers()
+                        .find_map(|container| container.stale())?
+                        .below(pod.object.key()),
+                )
             })
         };
         if let Some(problem) = self.stale().or_else(stale_server) {
             return Some(problem);
         }
         let mut all = self.environment().variables.values();
-        let credentials = all.clone().filter(|one| one.is_credential() || one.is_secret());
-        let mut defects =
-            credentials.filter_map(|one| Some((one, Defect::of(one.value.as_ref()?)?)));
+        let credentials =
+            all.clone().filter(|variable| variable.is_credential() || variable.is_secret());
+        let mut defects = credentials
+            .filter_map(|variable| Some((variable, Defect::of(variable.value.as_ref()?)?)));
         if let Some((variable, defect)) = defects.find(|(_, defect)| *defect != Defect::Encoded) {
             return Some(self.defective(variable, &defect));
         }
-        let (variable, own) = all.find_map(|one| Some((one, password(one)?)))?;
+        let (variable, own) = all.find_map(|variable| Some((variable, password(variable)?)))?;
         servers.iter().find_map(|server| {
-            let container = server.containers().find(|one| !one.is_init)?;
+            let container = server.containers().find(|container| !container.is_init)?;
             let theirs: Vec<_> = container.environment().variables.values().filter_map(password).collect();
             let pod = server.name();
             let (what, advice) = if theirs.contains(&own) {

@@ -166,8 +166,8 @@ impl Classifier<'_> {
         value: &Ingress,
         served: &[&str],
     ) -> Option<Problem> {
-        let has = |one: &Ingress, host: &str| {
-            one.spec().tls().iter().any(|entry| {
+        let has = |ingress: &Ingress, host: &str| {
+            ingress.spec().tls().iter().any(|entry| {
                 !entry.has_hosts() || entry.hosts().iter().any(|name| covers(name, host))
             })
         };

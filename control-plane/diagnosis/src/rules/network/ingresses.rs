@@ -55,10 +55,10 @@ impl Classifier<'_> {
                 let foreign = self.foreign_name(key, &value);
                 failures.extend(foreign.or_else(|| self.duplicate(ingress, &value, &classes)));
                 failures.extend(self.missing_login(key, &value));
-                (failures, others) = failures
-                    .into_iter()
-                    .chain(self.not_honoured(ingress))
-                    .partition(|one| one.is_alarming() || one.cause != Cause::NotHonoured);
+                (failures, others) =
+                    failures.into_iter().chain(self.not_honoured(ingress)).partition(|problem| {
+                        problem.is_alarming() || problem.cause != Cause::NotHonoured
+                    });
             }
             Some(Elsewhere::Class(_) | Elsewhere::Default(_))
                 if has_address || self.purpose == Purpose::Forecast => {}
@@ -76,14 +76,16 @@ impl Classifier<'_> {
             failures
                 .extend(found.into_iter().filter(|_| annotation(&value, NGINX_CANARY) != "true"));
             others.extend(
-                self.get(&service).into_iter().flat_map(|one| self.visit(one, || self.behind(one))),
+                self.get(&service)
+                    .into_iter()
+                    .flat_map(|object| self.visit(object, || self.behind(object))),
             );
         }
         let failures = self.with_traffic(key, failures);
         let symptom = failing_route(key, &value);
-        let failures = failures
-            .into_iter()
-            .map(|one| if one.is_passing() { one } else { one.causing(symptom.clone()) });
+        let failures = failures.into_iter().map(|problem| {
+            if problem.is_passing() { problem } else { problem.causing(symptom.clone()) }
+        });
         failures.chain(self.certificates(ingress, &value, &client)).chain(others).collect()
     }
 
@@ -139,9 +141,9 @@ impl Classifier<'_> {
         classes: &[gateway::Class<'_>],
     ) -> Option<Problem> {
         let key = ingress.key();
-        let is_served = |one: &Ingress| {
-            annotation(one, NGINX_CANARY) != "true"
-                && gateway::elsewhere(ingress_class::named(one), classes).is_none()
+        let is_served = |ingress: &Ingress| {
+            annotation(ingress, NGINX_CANARY) != "true"
+                && gateway::elsewhere(ingress_class::named(ingress), classes).is_none()
         };
         // The search is quadratic, so a large survey relies on the gateway's Event.
         let is_likely = self.purpose != Purpose::LargeSurvey
@@ -151,19 +153,19 @@ impl Classifier<'_> {
             .find_map(|(pointer, route)| {
                 let (host, path, _) = route;
                 let all = self.state.list(Kind::Ingress, None);
-                let rank = |one: &Object| {
-                    let is_guest = !self.owners().is_owner(host, &one.key().namespace);
-                    (is_guest, one.meta().created, one.key().clone())
+                let rank = |object: &Object| {
+                    let is_guest = !self.owners().is_owner(host, &object.key().namespace);
+                    (is_guest, object.meta().created, object.key().clone())
                 };
-                let mut preferred = all.filter(|one| {
-                    may_contain(one, host)
-                        && rank(one) < rank(ingress)
-                        && self.owners().allows(host, &one.key().namespace)
+                let mut preferred = all.filter(|other| {
+                    may_contain(other, host)
+                        && rank(other) < rank(ingress)
+                        && self.owners().allows(host, &other.key().namespace)
                 });
-                let winner = preferred.find(|one| {
-                    let theirs = one.parse::<Ingress>();
+                let winner = preferred.find(|ingress| {
+                    let theirs = ingress.parse::<Ingress>();
                     let is_same = |other: &str| {
-                        one.key().namespace == key.namespace
+                        ingress.key().namespace == key.namespace
                             && at(&theirs, other)["backend"] == at(value, &pointer)["backend"]
                     };
                     is_served(&theirs)
@@ -172,8 +174,8 @@ impl Classifier<'_> {
                 })?;
                 let name = self
                     .get(winner.key())
-                    .map_or("Ingress of another namespace".to_owned(), |one| {
-                        Reference::from(one.key()).to_string()
+                    .map_or("Ingress of another namespace".to_owned(), |object| {
+                        Reference::from(object.key()).to_string()
                     });
                 let summary = format!(
                     "The {name} also has {host}/{} and takes precedence, so this rule is not served.",
@@ -188,7 +190,7 @@ impl Classifier<'_> {
 
     fn missing_login(&self, key: &Key, value: &Value) -> Option<Problem> {
         let name = gateway::login_secret(&key.namespace, |name| {
-            Some(annotation(value, name)).filter(|one| !one.is_empty())
+            Some(annotation(value, name)).filter(|text| !text.is_empty())
         })?;
         let secret = Key::new(Kind::Secret, &key.namespace, name);
         let (cause, why) =
@@ -272,14 +274,14 @@ impl Classifier<'_> {
             return self.reach(service, index, client);
         }
         let wanted = wanted.get("name").unwrap_or(wanted.number_json());
-        let by_target = ports.iter().find(|one| *one.target_port() == *wanted);
+        let by_target = ports.iter().find(|port| *port.target_port() == *wanted);
         let summary = format!(
             "Service {} has no port {wanted}.{}",
             key.name,
             by_target.map_or("", |_| " That is its targetPort.")
         );
         let right =
-            by_target.or(only(ports)).map(|one| serde_json::json!({"number": one.port_json()}));
+            by_target.or(only(ports)).map(|port| serde_json::json!({"number": port.port_json()}));
         let known = port_list(ports);
         vec![
             own(Cause::WrongServicePort, "port", summary, right)
@@ -290,12 +292,13 @@ impl Classifier<'_> {
 
 /// The Service's port that a backend names.
 fn port_index(ports: &[ServicePort], wanted: &ServiceBackendPort) -> Option<usize> {
-    let is_wanted = |one: &ServicePort| {
-        one.port_opt() == wanted.number_opt() || (wanted.has_name() && one.name() == wanted.name())
+    let is_wanted = |port: &ServicePort| {
+        port.port_opt() == wanted.number_opt()
+            || (wanted.has_name() && port.name() == wanted.name())
     };
     ports
         .iter()
-        .position(|one| is_wanted(one) && one.protocol() == "TCP")
+        .position(|port| is_wanted(port) && port.protocol() == "TCP")
         .or(ports.iter().position(is_wanted))
 }
 
@@ -327,8 +330,8 @@ pub(super) fn leads_to(ingress: &Object, service: &Object) -> bool {
 }
 
 fn port_list(ports: &[ServicePort]) -> String {
-    listed(ports.iter().map(|one| match one.name_opt() {
-        Some(name) => format!("{} ({name})", one.port_json()),
-        None => one.port_json().to_string(),
+    listed(ports.iter().map(|port| match port.name_opt() {
+        Some(name) => format!("{} ({name})", port.port_json()),
+        None => port.port_json().to_string(),
     }))
 }

@@ -61,14 +61,14 @@ fn is_in_block(peer: &NetworkPolicyPeer, ip: IpAddr) -> bool {
 
 impl Connection<'_> {
     fn is_in(&self, ports: &[NetworkPolicyPort]) -> bool {
-        let has = |one: &NetworkPolicyPort| {
-            let first = container_port(self.server, one.port());
+        let has = |other: &NetworkPolicyPort| {
+            let first = container_port(self.server, other.port());
             let range = first.map(|first| {
-                first..=container_port(self.server, one.end_port_json()).unwrap_or(first)
+                first..=container_port(self.server, other.end_port_json()).unwrap_or(first)
             });
-            let has_port = !one.has_port()
+            let has_port = !other.has_port()
                 || self.port.is_none_or(|port| range.is_some_and(|range| range.contains(&port)));
-            one.protocol() == self.protocol && has_port
+            other.protocol() == self.protocol && has_port
         };
         ports.is_empty() || ports.iter().any(has)
     }
@@ -200,9 +200,9 @@ impl Classifier<'_> {
         };
         let namespaces = self.list(Kind::Namespace, "");
         namespaces.is_empty()
-            || namespaces
-                .iter()
-                .any(|one| selects(selector, &one.meta().labels) && has_pods(&one.key().name))
+            || namespaces.iter().any(|namespace| {
+                selects(selector, &namespace.meta().labels) && has_pods(&namespace.key().name)
+            })
     }
 
     /// The policy of `subject` that has no rule for the pod `other`.
@@ -215,8 +215,9 @@ impl Classifier<'_> {
     ) -> Option<Problem> {
         let view = other.pod()?;
         let name = &other.key().namespace;
-        let namespace =
-            self.get(&Key::cluster(Kind::Namespace, name)).map(|one| &one.meta().labels);
+        let namespace = self
+            .get(&Key::cluster(Kind::Namespace, name))
+            .map(|namespace| &namespace.meta().labels);
         let is_neighbour = *name == subject.key().namespace;
         let matches = |peer: &NetworkPolicyPeer| {
             if peer.has_ip_block() {
@@ -299,7 +300,7 @@ impl Classifier<'_> {
         let applying = self.applying(kind, subject);
         // A policy with rules is more likely at fault than the one that denies by default.
         let (policy, _) = applying.iter().max_by_key(|(_, spec)| items(&spec[rules], "").len())?;
-        let names = listed(applying.iter().map(|(one, _)| &one.key().name));
+        let names = listed(applying.iter().map(|(object, _)| &object.key().name));
         let all_rules = applying.iter().flat_map(|(_, spec)| items(&spec[rules], ""));
         let has_peer = |rule: &&Value| {
             items(&rule[peers], "").is_empty()
@@ -332,7 +333,7 @@ impl Classifier<'_> {
     fn applying(&self, kind: &str, subject: &Object) -> Vec<(&Object, Value)> {
         self.list(Kind::NetworkPolicy, &subject.key().namespace)
             .into_iter()
-            .map(|one| (one, one.parse_spec::<NetworkPolicySpec>().0))
+            .map(|policy| (policy, policy.parse_spec::<NetworkPolicySpec>().0))
             .filter(|(_, spec)| {
                 let spec = NetworkPolicySpec::of(spec);
                 spec.policy_types().contains(kind)
@@ -358,7 +359,7 @@ fn closest_rules(
             peer.facts
         )
     } else if !ports.is_empty() {
-        let ports = listed(ports.iter().map(|one| format!("{}/{}", one.port(), one.protocol())));
+        let ports = listed(ports.iter().map(|port| format!("{}/{}", port.port(), port.protocol())));
         format!(
             "It allows only the ports {ports}. A policy applies to the pod's port, not to the Service's."
         )

@@ -93,7 +93,7 @@ impl Classifier<'_> {
             Port { rules: self, service, value, pointer, is_needed }.check(&pods, client)
         });
         let (mut found, idle): (Vec<Problem>, Vec<Problem>) =
-            results.partition(|one| one.is_alarming() || one.is_passing());
+            results.partition(|problem| problem.is_alarming() || problem.is_passing());
         let is_dead = idle.len() == count && value.spec().cluster_ip() != "None";
         for mut problem in idle {
             if is_dead || is_needed {
@@ -137,9 +137,9 @@ impl Port<'_> {
         }
         let trials = targets.iter().filter_map(|(pod, number)| self.trial(pod, *number));
         let (working, failing): (Vec<Trial<'_>>, Vec<Trial<'_>>) =
-            trials.partition(|one| match protocol {
-                "TCP" => one.test.error.is_none(),
-                _ => protocol != "UDP" || one.has_udp() != Some(false),
+            trials.partition(|trial| match protocol {
+                "TCP" => trial.test.error.is_none(),
+                _ => protocol != "UDP" || trial.has_udp() != Some(false),
             });
         if let Some(first) = working.first() {
             self.rules.checked(format!(
@@ -152,8 +152,8 @@ impl Port<'_> {
         let refused = failing
             .iter()
             .map(|trial| self.refused(trial, working.first()))
-            .min_by_key(|one| one.severity);
-        let refused = refused.filter(|one| working.is_empty() || !one.is_passing());
+            .min_by_key(|problem| problem.severity);
+        let refused = refused.filter(|problem| working.is_empty() || !problem.is_passing());
         let blocked = || {
             targets.iter().find_map(|(pod, number)| {
                 self.rules.blocking_policy(client, pod, *number, protocol)
@@ -278,7 +278,7 @@ impl Port<'_> {
             .spec()
             .ports()
             .iter()
-            .any(|one| one.port_opt() == self.spec().port_opt() && one.protocol() == right);
+            .any(|port| port.port_opt() == self.spec().port_opt() && port.protocol() == right);
         let summary = format!(
             "The port of Service {} is {own}, but the pods serve port {} only with {right}.",
             self.service.key().name,
@@ -295,7 +295,7 @@ impl Port<'_> {
             .spec()
             .ports()
             .iter()
-            .filter_map(|one| container_port(trial.pod, one.target_port()))
+            .filter_map(|port| container_port(trial.pod, port.target_port()))
             .collect();
         unused.retain(|port| !targets.contains(port) && self.spec().protocol() == "TCP");
         let right = only(&unused).filter(|_| self.rules.sees_sockets(trial.pod));
@@ -314,7 +314,8 @@ impl Port<'_> {
 
     /// A selected pod that belongs to another workload than those which serve.
     fn stranger(&self, pod: &Object, working: &Object) -> Option<Problem> {
-        let [theirs, right] = [pod, working].map(|one| owners::top(self.rules.state, one).key());
+        let [theirs, right] =
+            [pod, working].map(|object| owners::top(self.rules.state, object).key());
         if theirs == right || (theirs.kind == Kind::Pod && right.kind == Kind::Pod) {
             return None;
         }
@@ -322,8 +323,8 @@ impl Port<'_> {
         let templates = self.rules.templates(&key.namespace);
         let labels = templates
             .iter()
-            .filter(|one| one.workload.key() == right)
-            .flat_map(|one| one.labels.iter());
+            .filter(|template| template.workload.key() == right)
+            .flat_map(|template| template.labels.iter());
         let distinct = labels.into_iter().find(|(name, value)| {
             pod.meta().labels.get(name) != Some(value)
                 && !name.contains("version")

@@ -59,7 +59,7 @@ impl<'a> Classifier<'a> {
     fn runs(&self, namespace: &str) -> Rc<[Run]> {
         let build = || {
             let pods = self.list(Kind::Pod, namespace);
-            let runs = pods.chunk_by(|one, other| one.meta().labels == other.meta().labels);
+            let runs = pods.chunk_by(|object, other| object.meta().labels == other.meta().labels);
             runs.map(|run| Run { first: run[0].clone(), more: run.len() - 1 }).collect()
         };
         Rc::clone(self.indexes.runs.borrow_mut().entry(namespace.to_owned()).or_insert_with(build))
@@ -73,8 +73,11 @@ impl<'a> Classifier<'a> {
             workload: workload.clone(),
         };
         let all = WORKLOADS.iter().flat_map(|kind| self.list(*kind, namespace));
-        let build =
-            || all.filter(|one| owners::parent(self.state, one).is_none()).map(template).collect();
+        let build = || {
+            all.filter(|object| owners::parent(self.state, object).is_none())
+                .map(template)
+                .collect()
+        };
         Rc::clone(
             self.indexes.templates.borrow_mut().entry(namespace.to_owned()).or_insert_with(build),
         )
@@ -108,17 +111,18 @@ impl<'a> Classifier<'a> {
     pub(in crate::rules) fn fronts(&self, object: &Object) -> Vec<&'a Object> {
         let key = object.key();
         let templates = self.templates(&key.namespace);
-        let template = templates.iter().find(|one| one.workload.key() == key);
-        let labels =
-            template.map(|one| &one.labels).or(object.pod().map(|_| &object.meta().labels));
+        let template = templates.iter().find(|template| template.workload.key() == key);
+        let labels = template
+            .map(|template| &template.labels)
+            .or(object.pod().map(|_| &object.meta().labels));
         let mut found = self.list(Kind::Service, &key.namespace);
-        found.retain(|one| {
-            one.key() == key
-                || one.service().zip(labels).is_some_and(|(view, labels)| view.selects(labels))
+        found.retain(|service| {
+            service.key() == key
+                || service.service().zip(labels).is_some_and(|(view, labels)| view.selects(labels))
         });
         let mut ingresses = self.list(Kind::Ingress, &key.namespace);
-        ingresses.retain(|one| found.iter().any(|service| leads_to(one, service)));
-        found.retain(|one| one.key() != key);
+        ingresses.retain(|ingress| found.iter().any(|service| leads_to(ingress, service)));
+        found.retain(|service| service.key() != key);
         [ingresses, found].concat()
     }
 
@@ -129,7 +133,7 @@ impl<'a> Classifier<'a> {
         matches: &dyn Fn(&Labels) -> bool,
     ) -> bool {
         self.runs(namespace).iter().any(|run| matches(&run.first.meta().labels))
-            || self.templates(namespace).iter().any(|one| matches(&one.labels))
+            || self.templates(namespace).iter().any(|template| matches(&template.labels))
     }
 
     /// Completes the problem of a selector that matches nothing. It stays a warning only if it looks like a slip.
@@ -151,7 +155,7 @@ impl<'a> Classifier<'a> {
             .filter(|pod| owners::parent(self.state, pod).is_none());
         let all: Vec<_> = templates
             .iter()
-            .map(|one| (&one.workload, &one.labels))
+            .map(|template| (&template.workload, &template.labels))
             .chain(bare.map(|pod| (pod, &pod.meta().labels)))
             .collect();
         let near = only(all.iter().filter(|(_, labels)| is_slip(&selector, labels)));

@@ -25,13 +25,14 @@ const NAMESPACES_MAX: usize = 200;
 impl Classifier<'_> {
     pub(in crate::rules) fn service(&self, service: &Object) -> Vec<Problem> {
         let key = service.key();
-        let leads_to_it =
-            |ingress: Ingress| ingress.backends().any(|one| one.service().name() == &*key.name);
+        let leads_to_it = |ingress: Ingress| {
+            ingress.backends().any(|backend| backend.service().name() == &*key.name)
+        };
         // Policies are checked from the Ingress, whose controller is the client.
         let is_routed = self
             .list(Kind::Ingress, &key.namespace)
             .iter()
-            .any(|one| one.parse_if(&key.name).is_some_and(leads_to_it));
+            .any(|ingress| ingress.parse_if(&key.name).is_some_and(leads_to_it));
         let client = if is_routed && self.purpose != Purpose::Question {
             Client::Node
         } else if is_routed {
@@ -48,12 +49,12 @@ impl Classifier<'_> {
         let mut found = self.way_through(service, None, &client);
         let is_unserved = found
             .iter()
-            .flat_map(|one| &one.symptoms)
-            .any(|one| one.cause == Cause::ServiceWithoutEndpoints);
+            .flat_map(|problem| &problem.symptoms)
+            .any(|finding| finding.cause == Cause::ServiceWithoutEndpoints);
         found.extend(
             self.findings_about(&key.into())
                 .into_iter()
-                .filter(|one| !is_unserved || one.cause != Cause::LoadBalancerPending),
+                .filter(|problem| !is_unserved || problem.cause != Cause::LoadBalancerPending),
         );
         if found.is_empty() {
             found = self.behind(service);
@@ -117,8 +118,8 @@ impl Classifier<'_> {
             {
                 return found;
             }
-            let crashes = |one: &Problem| {
-                one.symptoms.iter().any(|symptom| symptom.cause == Cause::CrashLoop)
+            let crashes = |problem: &Problem| {
+                problem.symptoms.iter().any(|symptom| symptom.cause == Cause::CrashLoop)
             };
             return self.sample(ready.into_iter()).into_iter().filter(crashes).collect();
         }
@@ -149,7 +150,11 @@ impl Classifier<'_> {
         );
         found
             .into_iter()
-            .map(|one| if one.is_alarming() { one.causing(symptom.clone()) } else { one })
+            .map(
+                |problem| {
+                    if problem.is_alarming() { problem.causing(symptom.clone()) } else { problem }
+                },
+            )
             .collect()
     }
 
@@ -169,12 +174,12 @@ impl Classifier<'_> {
             .iter()
             .enumerate()
             .filter(|(index, _)| port.is_none_or(|port| port == *index));
-        let blocked = ports.map(|(_, one)| {
+        let blocked = ports.map(|(_, port)| {
             self.blocking_policy(
                 &Client::Pod(client),
                 target,
-                container_port(target, one.target_port())?,
-                one.protocol(),
+                container_port(target, port.target_port())?,
+                port.protocol(),
             )
         });
         blocked
@@ -198,18 +203,19 @@ impl Classifier<'_> {
             self.checked("Skiff serves it itself.");
             return None;
         }
-        let mut slices = self
-            .state
-            .list(Kind::EndpointSlice, Some(&key.namespace))
-            .filter(|one| one.meta().labels.get("kubernetes.io/service-name") == Some(&key.name));
-        // A forecast does not mirror Endpoints.
-        let listing =
-            self.state.get(&Key::new(Kind::Endpoints, &key.namespace, &key.name)).filter(|one| {
-                one.parse::<Endpoints>().subsets().iter().any(|subset| subset.has_addresses())
+        let mut slices =
+            self.state.list(Kind::EndpointSlice, Some(&key.namespace)).filter(|slice| {
+                slice.meta().labels.get("kubernetes.io/service-name") == Some(&key.name)
             });
-        let Some(source) = listing
-            .or_else(|| slices.find(|one| !one.parse::<EndpointSlice>().endpoints().is_empty()))
-        else {
+        // A forecast does not mirror Endpoints.
+        let listing = self.state.get(&Key::new(Kind::Endpoints, &key.namespace, &key.name)).filter(
+            |endpoints| {
+                endpoints.parse::<Endpoints>().subsets().iter().any(|subset| subset.has_addresses())
+            },
+        );
+        let Some(source) = listing.or_else(|| {
+            slices.find(|slice| !slice.parse::<EndpointSlice>().endpoints().is_empty())
+        }) else {
             let summary = format!(
                 "Service {} has no selector, and no Endpoints or EndpointSlice of its name lists an address.",
                 key.name
@@ -231,24 +237,24 @@ impl Classifier<'_> {
         let theirs: Vec<_> = Endpoints::of(&content)
             .subsets()
             .iter()
-            .flat_map(|one| one.ports())
+            .flat_map(|subset| subset.ports())
             .chain(EndpointSlice::of(&content).ports())
-            .map(|one| one.name())
+            .map(|port| port.name())
             .collect();
-        let own: Vec<_> = value.spec().ports().iter().map(|one| one.name()).collect();
+        let own: Vec<_> = value.spec().ports().iter().map(|port| port.name()).collect();
         if own.is_empty() || own.iter().any(|name| theirs.contains(name)) {
             let addresses = listed(
                 EndpointSlice::of(&content)
                     .endpoints()
                     .iter()
-                    .flat_map(|one| one.addresses().iter())
+                    .flat_map(|endpoint| endpoint.addresses().iter())
                     .chain(
                         Endpoints::of(&content)
                             .subsets()
                             .first()
                             .map_or(&[][..], |subset| subset.addresses())
                             .iter()
-                            .map(|one| one.ip()),
+                            .map(|address| address.ip()),
                     ),
             );
             self.checked(format!(
@@ -300,7 +306,7 @@ impl Classifier<'_> {
         let key = service.key();
         let matches = |labels: &Labels| labels.contains(selector);
         if let Some(template) =
-            self.templates(&key.namespace).iter().find(|one| matches(&one.labels))
+            self.templates(&key.namespace).iter().find(|template| matches(&template.labels))
         {
             self.checked(format!(
                 "Service {} selects the pods of {}, which has none now.",
@@ -336,7 +342,7 @@ impl Classifier<'_> {
         let is_unserved = |other: &str| {
             self.list(Kind::Service, other)
                 .iter()
-                .all(|one| one.service().is_none_or(|view| view.selector != *selector))
+                .all(|service| service.service().is_none_or(|view| view.selector != *selector))
         };
         if let Some(other) = crate::text::only(others.filter(|other| {
             **other != *key.namespace && is_unserved(other) && self.has_labels(other, &matches)

@@ -57,12 +57,12 @@ impl Classifier<'_> {
             .route_failures
             .iter()
             .filter(|_| self.purpose != Purpose::Forecast)
-            .filter(|(_, one)| {
-                *one.namespace == *ingress.namespace && *one.ingress == *ingress.name
+            .filter(|(_, route)| {
+                *route.namespace == *ingress.namespace && *route.ingress == *ingress.name
             });
-        let failing = own.clone().filter(|(_, one)| is_failing(one));
-        let Some((gateway, record)) = failing.max_by_key(|(_, one)| one.failures) else {
-            own.for_each(|(_, one)| self.note_not_found(ingress, one));
+        let failing = own.clone().filter(|(_, route)| is_failing(route));
+        let Some((gateway, record)) = failing.max_by_key(|(_, route)| route.failures) else {
+            own.for_each(|(_, route)| self.note_not_found(ingress, route));
             return known;
         };
         let place = if self.viewer.is_admin() {

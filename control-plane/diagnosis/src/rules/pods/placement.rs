@@ -36,7 +36,7 @@ impl Pod<'_> {
             return vec![problem.seen(message)];
         }
         let verdicts = self.verdicts();
-        let Some(closest) = verdicts.first().and_then(|one| one.unfit.first()) else {
+        let Some(closest) = verdicts.first().and_then(|verdict| verdict.unfit.first()) else {
             if let Some(problem) = self.behind_gang()
                 && !message.is_empty()
             {
@@ -107,7 +107,9 @@ impl Pod<'_> {
                 verdict.unfit = vec![Unfit::Affinity];
             }
         }
-        verdicts.sort_by_key(|one| std::cmp::Reverse(one.unfit.first().map_or(u8::MAX, progress)));
+        verdicts.sort_by_key(|verdict| {
+            std::cmp::Reverse(verdict.unfit.first().map_or(u8::MAX, progress))
+        });
         verdicts
     }
 
@@ -143,16 +145,16 @@ impl Pod<'_> {
         let mut fork = Fork::new(self.rules.state.clone());
         fork.apply(writes);
         let verdicts = schedule::explain(&fork.state, self.object).ok()?;
-        find_node(self.rules.state, &verdicts.iter().find(|one| one.unfit.is_empty())?.node)
+        find_node(self.rules.state, &verdicts.iter().find(|verdict| verdict.unfit.is_empty())?.node)
     }
 
     /// A cordoned or failed node on which the pod would fit otherwise.
     fn unavailable_node(&self, verdicts: &[Verdict]) -> Option<Problem> {
-        let excluded = verdicts.iter().filter(|one| {
-            matches!(one.unfit.first(), Some(Unfit::Unschedulable | Unfit::Taint { .. }))
+        let excluded = verdicts.iter().filter(|verdict| {
+            matches!(verdict.unfit.first(), Some(Unfit::Unschedulable | Unfit::Taint { .. }))
         });
-        let repairs = excluded.filter_map(|one| {
-            let mut node = Draft::of(find_node(self.rules.state, &one.node)?);
+        let repairs = excluded.filter_map(|verdict| {
+            let mut node = Draft::of(find_node(self.rules.state, &verdict.node)?);
             let own = node
                 .get::<Node>()
                 .spec()

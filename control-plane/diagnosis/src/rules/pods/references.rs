@@ -21,7 +21,8 @@ impl Pod<'_> {
             .chain(status.container_statuses())
             .chain(status.ephemeral_container_statuses());
         status.phase() == "Pending"
-            || containers.any(|one| one.state().waiting().reason() == "CreateContainerConfigError")
+            || containers
+                .any(|status| status.state().waiting().reason() == "CreateContainerConfigError")
     }
 
     /// A required ConfigMap, Secret or key that does not exist.
@@ -33,7 +34,7 @@ impl Pod<'_> {
         };
         let missing = missing_config(self.rules.state, &self.value)
             .into_iter()
-            .find(|one| is_known(&one.object))?;
+            .find(|config| is_known(&config.object))?;
         Some(self.missing_entry(&missing.object, missing.key.as_deref(), &missing.pointer))
     }
 
@@ -55,7 +56,7 @@ impl Pod<'_> {
         };
         let content = self.rules.get(object).map(skiff_api::Object::parse::<Secret>);
         let keys: Vec<_> =
-            content.iter().flat_map(|one| one.data().entries()).map(|(key, _)| key).collect();
+            content.iter().flat_map(|secret| secret.data().entries()).map(|(key, _)| key).collect();
         let summary = format!("{} {} has no key {entry}.", object.kind.info().name, object.name);
         self.at(Cause::KeyMissing, pointer, summary)
             .seen_all(content.is_some().then(|| format!("Its keys: {}.", listed(&keys))))
@@ -130,7 +131,7 @@ impl Pod<'_> {
         let sets_it = |limit: &LimitRangeItem| limit[field][resource] == amount;
         let ranges = self.rules.list(Kind::LimitRange, &self.object.key().namespace).into_iter();
         let range = only(
-            ranges.filter(|one| one.parse::<LimitRange>().spec().limits().iter().any(sets_it)),
+            ranges.filter(|range| range.parse::<LimitRange>().spec().limits().iter().any(sets_it)),
         )?;
         Some(format!("That {amount} is the {field} of LimitRange {}.", range.key().name))
     }

@@ -29,12 +29,12 @@ pub(in crate::rules) fn workload_of(state: &State, object: &Object) -> Option<Re
 }
 
 /// Whether two pods were made from the same version of one template.
-pub(in crate::rules) fn are_siblings(one: &Object, other: &Object) -> bool {
-    let [one, other] = [one, other].map(|pod| {
+pub(in crate::rules) fn are_siblings(object: &Object, other: &Object) -> bool {
+    let [first, other] = [object, other].map(|pod| {
         let meta = pod.meta();
         Some((&meta.controller()?.uid, meta.labels.get("controller-revision-hash")))
     });
-    one.is_some() && one == other
+    first.is_some() && first == other
 }
 
 impl Pod<'_> {
@@ -79,7 +79,7 @@ impl Pod<'_> {
     }
 
     pub(super) fn waiting_for(&self, problems: Vec<Problem>) -> Vec<Problem> {
-        problems.into_iter().map(|one| self.delayed_by(self.among_siblings(one))).collect()
+        problems.into_iter().map(|problem| self.delayed_by(self.among_siblings(problem))).collect()
     }
 
     /// The pods of the same template that have been working for a while. They show that the template is not at fault.

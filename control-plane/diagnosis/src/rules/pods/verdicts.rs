@@ -117,7 +117,7 @@ impl Pod<'_> {
         let holder = verdicts
             .first()
             .filter(|_| *unfit == Unfit::Ports)
-            .and_then(|one| self.port_holder(&one.node));
+            .and_then(|verdict| self.port_holder(&verdict.node));
         let absent = (*unfit == Unfit::PodAffinity).then(|| self.absent_neighbours()).flatten();
         let related = holder.into_iter().chain(absent).chain(self.ties());
         problem.summary.extend(related.map(|line| format!(" {line}")));
@@ -168,8 +168,10 @@ impl Pod<'_> {
     /// The fix that turns a required rule into a preferred one.
     fn relaxed(&self, cause: Cause, pointer: &str) -> Option<Repair> {
         if cause == Cause::TopologySpread {
-            let fields = each(&self.value, pointer).map(|one| one + "/whenUnsatisfiable");
-            let strict = fields.into_iter().find(|one| at(&self.value, one) == "DoNotSchedule")?;
+            let fields =
+                each(&self.value, pointer).map(|constraint| constraint + "/whenUnsatisfiable");
+            let strict =
+                fields.into_iter().find(|field| at(&self.value, field) == "DoNotSchedule")?;
             return self.set(&strict, "ScheduleAnyway").testable();
         }
         const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -216,7 +218,7 @@ impl Pod<'_> {
     /// A `nodeSelector` that no node satisfies, alone or together with the node affinity.
     pub(in crate::rules) fn unmatched_selector(&self) -> Option<Problem> {
         const SELECTOR: &str = "/spec/nodeSelector";
-        let selector = self.value.pointer(SELECTOR).filter(|one| **one != json!({}))?;
+        let selector = self.value.pointer(SELECTOR).filter(|selector| **selector != json!({}))?;
         let nodes = self.rules.list(Kind::Node, "");
         let labels: BTreeSet<_> = nodes.iter().flat_map(|node| node.meta().labels.iter()).collect();
         let mut wanted = entries(selector, "").map(|(key, value)| (key, text(value, "")));
@@ -253,15 +255,15 @@ impl Pod<'_> {
 
     fn too_large(&self, resource: &str, wanted: i64, verdicts: &[Verdict]) -> Option<Problem> {
         let requests = containers(&self.value)
-            .map(|one| format!("{one}/resources/requests/{}", escaped(resource)));
-        let pointer =
-            requests.max_by_key(|one| quantity::billionths(text(&self.value, one)).unwrap_or(0))?;
+            .map(|container| format!("{container}/resources/requests/{}", escaped(resource)));
+        let pointer = requests
+            .max_by_key(|request| quantity::billionths(text(&self.value, request)).unwrap_or(0))?;
         let summary = format!(
             "No node that the pod may use has {} of {resource} free.",
             amount(resource, wanted)
         );
         let neighbour =
-            verdicts.first().and_then(|one| self.largest_neighbour(&one.node, resource));
+            verdicts.first().and_then(|verdict| self.largest_neighbour(&verdict.node, resource));
         let problem = self
             .at(Cause::RequestsTooLarge, &pointer, summary)
             .seen_all(self.defaulted(&pointer))

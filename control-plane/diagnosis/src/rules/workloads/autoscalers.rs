@@ -23,8 +23,9 @@ fn scale_target(autoscaler: &HorizontalPodAutoscaler) -> Option<Key> {
 
 pub(crate) fn autoscaler_of<'a>(state: &'a State, workload: &Key) -> Option<&'a Object> {
     let all = state.list(Kind::HorizontalPodAutoscaler, Some(&workload.namespace));
-    all.into_iter().find(|one| {
-        one.parse_if(&workload.name).and_then(|one| scale_target(&one)).as_ref() == Some(workload)
+    all.into_iter().find(|autoscaler| {
+        autoscaler.parse_if(&workload.name).and_then(|other| scale_target(&other)).as_ref()
+            == Some(workload)
     })
 }
 
@@ -43,8 +44,8 @@ impl Classifier<'_> {
             return Some(problem);
         }
         let maximum = value.spec().max_replicas();
-        let limited =
-            holds(value, "ScalingLimited", "True").filter(|one| one.reason() == "TooManyReplicas");
+        let limited = holds(value, "ScalingLimited", "True")
+            .filter(|condition| condition.reason() == "TooManyReplicas");
         let condition = holds(value, "AbleToScale", "False")
             .or(holds(value, "ScalingActive", "False"))
             .or(limited);
@@ -96,8 +97,8 @@ impl Classifier<'_> {
         let twin = self
             .templates(&key.namespace)
             .iter()
-            .find(|one| one.workload.key().name == missing.name)
-            .map(|one| format!("There is a {}.", one.title()));
+            .find(|template| template.workload.key().name == missing.name)
+            .map(|template| format!("There is a {}.", template.title()));
         cannot_scale(object, "spec.scaleTargetRef", &summary, "Correct the target")
             .seen_all(twin)
             .perhaps(self.namesakes(missing))
@@ -109,11 +110,11 @@ impl Classifier<'_> {
         target: &Object,
         autoscaler: &HorizontalPodAutoscaler,
     ) -> Option<Problem> {
-        let metrics = autoscaler.spec().metrics().iter().map(|one| {
-            if one.has_container_resource() { one.container_resource() } else { one.resource() }
+        let metrics = autoscaler.spec().metrics().iter().map(|spec| {
+            if spec.has_container_resource() { spec.container_resource() } else { spec.resource() }
         });
         let pod = self.open(owners::pods(self.state, target).max_by_key(|pod| pod.meta().created)?);
-        let mut shares = metrics.filter(|one| one.target().type_() == "Utilization");
+        let mut shares = metrics.filter(|source| source.target().type_() == "Utilization");
         let (container, resource) = shares.find_map(|metric| {
             let resource = metric.name();
             let lacks = |resources: &ResourceRequirements| !resources.requests().has(resource);

@@ -23,7 +23,7 @@ impl Classifier<'_> {
         }
         if let Some(problem) = Wait::of(value).and_then(|wait| self.waiting_job(job, value, wait)) {
             let queued = holds(value, "Queued", "True");
-            return vec![problem.seen(queued.map_or("", |one| one.message()))];
+            return vec![problem.seen(queued.map_or("", |condition| condition.message()))];
         }
         let failure = holds(value, "Failed", "True");
         // A Job is expected to retry, so its failed pods count only once none is left that works.
@@ -91,11 +91,11 @@ impl Classifier<'_> {
     fn queued(&self, job: &Object) -> Problem {
         let namespace = &job.key().namespace;
         let quotas = self.list(Kind::ResourceQuota, namespace);
-        let usage = quotas.into_iter().map(|one| {
-            let status = one.parse_status::<ResourceQuotaStatus>();
+        let usage = quotas.into_iter().map(|quota| {
+            let status = quota.parse_status::<ResourceQuotaStatus>();
             format!(
                 "ResourceQuota {} allows {}, and {} is in use.",
-                one.key().name,
+                quota.key().name,
                 status.hard(),
                 status.used()
             )
@@ -104,8 +104,8 @@ impl Classifier<'_> {
             let running = self
                 .list(Kind::Job, namespace)
                 .into_iter()
-                .filter(|one| WorkloadStatus::of(&one.status()).active() > 0);
-            format!("The running Jobs: {}.", listed(running.map(|one| &one.key().name)))
+                .filter(|job| WorkloadStatus::of(&job.status()).active() > 0);
+            format!("The running Jobs: {}.", listed(running.map(|job| &job.key().name)))
         });
         let place = queue::place(&job.to_value()).map_or_else(String::new, |place| {
             format!(" It is at place {place} in its namespace's queue.")
@@ -163,8 +163,11 @@ impl Classifier<'_> {
 
     /// Examines the newest run, and the newest failed one unless a later run has succeeded.
     pub(super) fn cron_job(&self, object: &Object, value: &CronJob) -> Vec<Problem> {
-        let mut jobs: Vec<_> =
-            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::Job).collect();
+        let mut jobs: Vec<_> = self
+            .state
+            .owned_by(&object.meta().uid)
+            .filter(|object| object.kind() == Kind::Job)
+            .collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.meta().created));
         let succeeded = value.status().last_successful_time();
         let failed_at =

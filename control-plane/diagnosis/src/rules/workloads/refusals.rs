@@ -27,10 +27,12 @@ fn amount(value: &Value) -> Option<i128> {
 impl Classifier<'_> {
     /// Why admission refuses a workload's pods.
     pub(super) fn uncreated(&self, object: &Object, value: &Value) -> Option<Problem> {
-        let sets =
-            self.state.owned_by(&object.meta().uid).filter(|one| one.kind() == Kind::ReplicaSet);
-        let failing = sets.filter(|one| holds(&one.to_value(), "ReplicaFailure", "True").is_some());
-        let creator = failing.max_by_key(|one| one.meta().created).unwrap_or(object);
+        let sets = self
+            .state
+            .owned_by(&object.meta().uid)
+            .filter(|object| object.kind() == Kind::ReplicaSet);
+        let failing = sets.filter(|set| holds(&set.to_value(), "ReplicaFailure", "True").is_some());
+        let creator = failing.max_by_key(|set| set.meta().created).unwrap_or(object);
         let condition = holds(value, "ReplicaFailure", "True");
         let events = self.events(creator);
         let is_verdict = |event: &&Event| {
@@ -40,7 +42,7 @@ impl Classifier<'_> {
         let event = events.iter().find(is_verdict).filter(|event| event.reason() == "FailedCreate");
         let message = condition.map(|found| found.message()).or(event.map(Event::message));
         let pod = self.open_template(object, value);
-        if let Some(Fault::Refused(refusal)) = event.and_then(|one| Fault::of(one)) {
+        if let Some(Fault::Refused(refusal)) = event.and_then(|event| Fault::of(event)) {
             return Some(pod.refused(&refusal).seen(message?));
         }
         // Events expire.
@@ -112,10 +114,13 @@ impl Pod<'_> {
 
     fn failed_webhook(&self, webhook: &str) -> Problem {
         let rules = self.rules;
-        let mut readable =
-            rules.state.webhook_configurations().filter(|one| rules.viewer.may_get(one.key()));
-        let found =
-            readable.find_map(|one| rules.visit(one, || rules.webhooks(one, Some(webhook))).pop());
+        let mut readable = rules
+            .state
+            .webhook_configurations()
+            .filter(|configuration| rules.viewer.may_get(configuration.key()));
+        let found = readable.find_map(|configuration| {
+            rules.visit(configuration, || rules.webhooks(configuration, Some(webhook))).pop()
+        });
         let summary =
             format!("Its pods cannot be created, because the webhook {webhook} cannot be called.");
         found.unwrap_or_else(|| {
@@ -141,8 +146,9 @@ impl Pod<'_> {
     pub(super) fn over_quota(&self) -> Option<Problem> {
         self.rules.list(Kind::ResourceQuota, &self.object.key().namespace).into_iter().find_map(
             |quota| {
-                let value = Some(quota.parse::<ResourceQuota>())
-                    .filter(|one| !one.spec().has_scopes() && !one.spec().has_scope_selector())?;
+                let value = Some(quota.parse::<ResourceQuota>()).filter(|quota| {
+                    !quota.spec().has_scopes() && !quota.spec().has_scope_selector()
+                })?;
                 let mut limits = value.spec().hard().entries().filter(|(name, _)| {
                     ["pods", "cpu", "memory"].iter().any(|end| name.ends_with(end))
                 });
@@ -160,7 +166,7 @@ impl Pod<'_> {
     /// A request above the limit that a LimitRange supplies.
     fn above_default(&self, range: &Key) -> Option<Problem> {
         let value = self.rules.get(range)?.parse::<LimitRange>();
-        let mut defaults = value.spec().limits().iter().flat_map(|one| one.default().entries());
+        let mut defaults = value.spec().limits().iter().flat_map(|item| item.default().entries());
         let (container, resource, default) = defaults.find_map(|(resource, default)| {
             let container = containers(&self.value).find(|container| {
                 let resources = Container::of(at(&self.value, container)).resources();

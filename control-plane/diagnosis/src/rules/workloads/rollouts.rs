@@ -68,7 +68,9 @@ impl Classifier<'_> {
         let stopping = pods.iter().find(|pod| pod.meta().deletion.is_some());
         // The problem of lost data names both the node and the restore.
         let main_problem = |pod| {
-            self.follow(pod).into_iter().min_by_key(|one| one.cause != Cause::VolumeUnavailable)
+            self.follow(pod)
+                .into_iter()
+                .min_by_key(|problem| problem.cause != Cause::VolumeUnavailable)
         };
         let delay = seconds(value.spec().min_ready_seconds());
         if value.spec().paused() {
@@ -113,7 +115,7 @@ impl Classifier<'_> {
         mut found: Vec<Problem>,
     ) -> Vec<Problem> {
         let value = Workload::of(value);
-        found.sort_by_key(|one| !one.is_alarming());
+        found.sort_by_key(|problem| !problem.is_alarming());
         let mut rest = found.into_iter();
         let Some(mut first) = rest.next() else {
             return Vec::new();
@@ -147,8 +149,8 @@ impl Classifier<'_> {
             );
         }
         if object.kind() == Kind::Deployment {
-            let progress = holds(value, "Progressing", "False").filter(|one| {
-                one.reason() == "ProgressDeadlineExceeded" && !value.spec().paused()
+            let progress = holds(value, "Progressing", "False").filter(|condition| {
+                condition.reason() == "ProgressDeadlineExceeded" && !value.spec().paused()
             })?;
             // The condition's message is not quoted, because it may include a container's output.
             let evidence = format!(
@@ -180,7 +182,7 @@ impl Classifier<'_> {
 fn with_replacement(set: &Object, value: &Workload, pod: &Object, mut problem: Problem) -> Problem {
     let name = &pod.key().name;
     if pod.pod().is_some_and(|view| view.phase != skiff_api::Phase::Running)
-        || !problem.chain.iter().all(|one| one.kind != "Node")
+        || !problem.chain.iter().all(|reference| reference.kind != "Node")
     {
         return problem;
     }

@@ -216,7 +216,7 @@ impl FromIterator<(PathElement, Fields)> for Fields {
         let parts = parts.into_iter().filter(|(_, fields)| !fields.is_empty());
         let mut steps: Vec<(PathElement, Self)> = parts.collect();
         // The steps are almost always sorted already, which makes this sort linear.
-        steps.sort_by(|(one, _), (other, _)| one.cmp(other));
+        steps.sort_by(|(element, _), (other, _)| element.cmp(other));
         steps.dedup_by(|(later, more), (step, fields)| {
             let is_same = later == step;
             if is_same {

@@ -105,8 +105,8 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
     let old: Vec<Old> = old.into_iter().map(sort).collect();
     let mut claims = claims.iter().enumerate().peekable();
     let mut items = Vec::new();
-    for one in old.into_iter().chain([Old::Claimed(usize::MAX)]) {
-        match one {
+    for item in old.into_iter().chain([Old::Claimed(usize::MAX)]) {
+        match item {
             Old::Other(value) => items.push(value),
             Old::Claimed(last) => {
                 while let Some((index, part)) = claims.next_if(|(index, _)| *index <= last) {

@@ -225,8 +225,8 @@ fn the_default_of_a_key_counts() {
     object.write(Writer::Client("create"), full);
     let short = service(json!({"port": 53, "name": "dns"}));
     object.apply("kubectl", &short, false).unwrap();
-    let one = json!([{"port": 53, "protocol": "TCP", "targetPort": 1, "name": "dns"}]);
-    assert_eq!(object.at("/spec/ports"), &one);
+    let single = json!([{"port": 53, "protocol": "TCP", "targetPort": 1, "name": "dns"}]);
+    assert_eq!(object.at("/spec/ports"), &single);
     let udp = service(json!({"port": 53, "protocol": "UDP"}));
     object.apply("other", &udp, false).unwrap();
     assert_eq!(object.at("/spec/ports").as_array().unwrap().len(), 2);
@@ -344,7 +344,7 @@ fn found(object: &Shared) -> Variables {
     let env = object.at("/spec/template/spec/containers/0/env");
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let env = env.as_array().into_iter().flatten();
-    env.map(|one| (text(&one["name"]), text(&one["value"]))).collect()
+    env.map(|variable| (text(&variable["name"]), text(&variable["value"]))).collect()
 }
 
 proptest! {
@@ -365,11 +365,11 @@ proptest! {
         steps in proptest::collection::vec((variables("[a-c]"), variables("[d-f]")), 1..5),
     ) {
         let mut object = Shared::new(Kind::Deployment);
-        for (mut one, two) in steps {
-            object.apply("one", &environment(&one), false).unwrap();
-            object.apply("two", &environment(&two), false).unwrap();
-            one.extend(two);
-            prop_assert_eq!(found(&object), one);
+        for (mut first, second) in steps {
+            object.apply("one", &environment(&first), false).unwrap();
+            object.apply("two", &environment(&second), false).unwrap();
+            first.extend(second);
+            prop_assert_eq!(found(&object), first);
         }
     }
 

@@ -159,7 +159,7 @@ fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
 
 /// Sorts the parts by step. An object's fields are already sorted.
 fn in_order<'v, 's>(mut parts: Vec<Part<'v, 's>>) -> std::vec::IntoIter<Part<'v, 's>> {
-    parts.sort_by(|one, other| one.step.cmp(&other.step));
+    parts.sort_by(|part, other| part.step.cmp(&other.step));
     parts.into_iter()
 }
 

@@ -91,7 +91,7 @@ impl Bound<'_> {
     ) -> bool {
         [&self.policy, &self.binding]
             .iter()
-            .all(|one| attempt.matches_selectors(state, one.selectors.each_ref(), old, new))
+            .all(|policy| attempt.matches_selectors(state, policy.selectors.each_ref(), old, new))
     }
 }
 

@@ -71,7 +71,7 @@ impl Attempt<'_> {
     ) -> Result<Reinvocation, Status> {
         let attempt = self.named(new);
         let mut all: Vec<_> =
-            matching::bound(&attempt, state).filter(|one| one.is_mutating).collect();
+            matching::bound(&attempt, state).filter(|policy| policy.is_mutating).collect();
         if all.is_empty() || !new.is_object() {
             return Ok(Reinvocation::default());
         }

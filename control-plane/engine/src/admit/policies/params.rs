@@ -58,7 +58,7 @@ pub(super) fn find<'s>(
                 .map_err(|why| ParamsError::Selector(why.to_string()))?;
             state
                 .list(of.kind(), Some(namespace))
-                .filter(|one| selector.matches(&one.meta().labels))
+                .filter(|object| selector.matches(&object.meta().labels))
                 .collect()
         }
         None => state.get(&Key::new(of.kind(), namespace, reference.name())).into_iter().collect(),

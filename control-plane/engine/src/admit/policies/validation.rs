@@ -25,7 +25,7 @@ impl Attempt<'_> {
     ) -> Result<Report, Status> {
         let attempt = self.named(new);
         let all: Vec<Bound<'_>> = matching::bound(&attempt, state)
-            .filter(|one| !one.is_mutating && one.selects(&attempt, state, old, new))
+            .filter(|policy| !policy.is_mutating && policy.selects(&attempt, state, old, new))
             .collect();
         if all.is_empty() {
             return Ok(Report::default());
@@ -33,8 +33,10 @@ impl Attempt<'_> {
         let compiled = compile(&all)?;
         let context = Context::new(attempt, state, user(), old);
         let mut requests = BTreeMap::new();
-        for one in &all {
-            requests.entry(one.of.api_version()).or_insert_with(|| context.request(&one.of, new));
+        for policy in &all {
+            requests
+                .entry(policy.of.api_version())
+                .or_insert_with(|| context.request(&policy.of, new));
         }
         Ok(cel::metered(|budget| {
             let mut report = Report::default();
@@ -81,31 +83,31 @@ impl Run<'_> {
         evaluator: &mut Evaluator<'_, 'p>,
     ) -> Result<(), PolicyError> {
         let spec = AdmissionPolicySpec::of(&self.bound.policy.spec);
-        for (index, (one, (program, message))) in
+        for (index, (validation, (program, message))) in
             spec.validations().iter().zip(&programs.validations).enumerate()
         {
-            let source = one.expression();
+            let source = validation.expression();
             match evaluator.is_true(program) {
                 Ok(true) => {}
                 Ok(false) => {
                     let message = evaluator.message(message.as_ref()).unwrap_or_else(|| {
-                        match excerpt(one.message()).trim() {
+                        match excerpt(validation.message()).trim() {
                             "" => format!("failed expression: {}", excerpt(source).trim()),
                             fixed => fixed.to_owned(),
                         }
                     });
-                    self.violation(&message, one.reason(), index);
+                    self.violation(&message, validation.reason(), index);
                 }
                 Err(why) => self.expression_error(source, why, index)?,
             }
         }
-        for (one, program) in spec.audit_annotations().iter().zip(&programs.annotations) {
+        for (annotation, program) in spec.audit_annotations().iter().zip(&programs.annotations) {
             let why = match evaluator.value(program) {
                 Ok(Val::Null) => continue,
                 Ok(Val::Str(value)) => {
                     self.budget.spend(report::COST);
                     self.report.annotate(
-                        format!("{}/{}", self.bound.policy_name(), one.key()),
+                        format!("{}/{}", self.bound.policy_name(), annotation.key()),
                         excerpt(&value).trim(),
                     );
                     continue;
@@ -113,7 +115,7 @@ impl Run<'_> {
                 Ok(_) => Error::Failed("the result must be a string or null".into()),
                 Err(why) => why,
             };
-            self.expression_error(one.value_expression(), why, 0)?;
+            self.expression_error(annotation.value_expression(), why, 0)?;
         }
         Ok(())
     }

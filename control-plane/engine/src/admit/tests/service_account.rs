@@ -15,7 +15,7 @@ fn shop() -> State {
         account("default", json!([{"name": "team"}])),
         account("robot", json!([])),
     ];
-    State::restore(Revision(1), objects.map(|one| Object::from_value(one).unwrap()))
+    State::restore(Revision(1), objects.map(|object| Object::from_value(object).unwrap()))
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Verdict {
         let warnings = items(response, "/warnings")
             .iter()
             .filter_map(Value::as_str)
-            .map(|one| one.chars().take(WARNING_LETTERS_MAX).collect());
+            .map(|warning| warning.chars().take(WARNING_LETTERS_MAX).collect());
         Ok(Self {
             denial: (!flag(response, "/allowed"))
                 .then(|| denial(&from.hook.name, at(response, "/status"))),

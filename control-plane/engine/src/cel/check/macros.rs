@@ -29,7 +29,7 @@ pub(super) fn extension(call: &CallExpr) -> Option<Macro<'_>> {
         _ => return None,
     };
     let (body, before) = call.args.split_last()?;
-    let variables = before.iter().take(count).map(|one| match &one.expr {
+    let variables = before.iter().take(count).map(|expression| match &expression.expr {
         Expr::Ident(name) => Some(name.as_str()),
         _ => None,
     });

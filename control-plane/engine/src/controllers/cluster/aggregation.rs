@@ -36,7 +36,7 @@ fn reconcile(state: &State, key: &Key, _: &mut Stamper) -> Reconciliation {
             rules.extend(Rule::all(role));
         }
         let selectors = role.aggregation_rule().cluster_role_selectors().iter();
-        for selector in selectors.flat_map(|one| LabelSelector::from_json(one)) {
+        for selector in selectors.flat_map(|selector| LabelSelector::from_json(selector)) {
             for part in state.list(Kind::ClusterRole, None) {
                 if selector.matches(&part.meta().labels) && seen.insert(part.key()) {
                     open.push(part.to_value());

@@ -56,7 +56,7 @@ fn failure_reason(state: &State, api: &ExtensionApi) -> &'static str {
     let Some(service) = state.get(&api.service).map(Object::parse::<Service>) else {
         return "ServiceNotFound";
     };
-    let has_port = service.spec().ports().iter().any(|one| *one.port_json() == api.port);
+    let has_port = service.spec().ports().iter().any(|port| *port.port_json() == api.port);
     match backends(state, &api.service, api.port) {
         Ok(_) => "FailedDiscoveryCheck",
         Err(_) if has_port => "MissingEndpoints",
@@ -66,10 +66,12 @@ fn failure_reason(state: &State, api: &ExtensionApi) -> &'static str {
 
 /// The names of the resources in an `APIResourceList` whose objects are deleted with their namespace.
 pub fn deletable(list: &Value) -> impl Iterator<Item = &str> {
-    let has = |resource: &Value, verb: &str| texts(resource, "/verbs").any(|one| one == verb);
+    let has = |resource: &Value, verb: &str| texts(resource, "/verbs").any(|other| other == verb);
     items(list, "/resources")
         .iter()
-        .filter(move |one| flag(one, "/namespaced") && has(one, "list") && has(one, "delete"))
-        .map(|one| text(one, "/name"))
+        .filter(move |resource| {
+            flag(resource, "/namespaced") && has(resource, "list") && has(resource, "delete")
+        })
+        .map(|resource| text(resource, "/name"))
         .filter(|name| names::dns_subdomain(name).is_empty())
 }

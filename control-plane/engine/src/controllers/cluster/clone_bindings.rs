@@ -100,7 +100,7 @@ mod tests {
             let copy = world.put(binding("pr", labels, "edit", &["ann", "bob"]));
             world.settle();
             let left = Binding::of(world.state.get(copy.key()).unwrap()).subjects;
-            let left: Vec<_> = left.into_iter().map(|one| one.name).collect();
+            let left: Vec<_> = left.into_iter().map(|subject| subject.name).collect();
             assert_eq!(left.join(" "), expected, "{name}");
         }
     }

@@ -43,8 +43,9 @@ fn surplus(state: &State, most: usize) -> Vec<&Object> {
         left -= kept;
         if kept < events.len() {
             events.sort_by_cached_key(|event| {
-                let is_warning =
-                    event.parse_if::<Event>("Warning").is_some_and(|one| one.type_() == "Warning");
+                let is_warning = event
+                    .parse_if::<Event>("Warning")
+                    .is_some_and(|event| event.type_() == "Warning");
                 (is_warning, event.revision())
             });
             surplus.extend(events.iter().take(events.len() - kept));

@@ -163,7 +163,7 @@ fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, result: &mut
     // Ignore objects outside the owner's namespace: they cannot be its dependents, even if an owner reference names
     // its UID.
     let namespace = &owner.key().namespace;
-    let in_scope = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
+    let in_scope = |object: &&Object| namespace.is_empty() || object.key().namespace == *namespace;
     let dependents: Vec<&Object> = state.owned_by(uid).filter(in_scope).collect();
     for dependent in dependents.iter().filter(|object| !is_deleted(object)) {
         if result.writes.len() == BURST {

@@ -59,7 +59,9 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         return all(state, Kind::Namespace);
     }
     if key.kind == Kind::APIService {
-        return keys_of(state.list(Kind::Namespace, None).filter(|one| is_deleted(one)));
+        return keys_of(
+            state.list(Kind::Namespace, None).filter(|namespace| is_deleted(namespace)),
+        );
     }
     let namespace = Key::cluster(Kind::Namespace, &key.namespace);
     let is_terminating = state.get(&namespace).is_some_and(is_deleted);

@@ -22,7 +22,7 @@ pub(crate) fn is_reviewed(state: &State, write: &Write) -> bool {
         dry_run: false,
     };
     let selects = |hook| attempt.is_selected(state, hook, &Value::Null, &pod.to_value());
-    attempt.matches(state).iter().any(|one| selects(one.hook))
+    attempt.matches(state).iter().any(|found| selects(found.hook))
         || attempt.has_policies_for(state, pod)
 }
 

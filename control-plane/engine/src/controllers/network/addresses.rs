@@ -151,7 +151,8 @@ impl Balanced<'_> {
         }
         let key = self.object.key();
         let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));
-        let slices = slices.filter(|one| one.meta().labels.get(SERVICE_NAME) == Some(&*key.name));
+        let slices =
+            slices.filter(|slice| slice.meta().labels.get(SERVICE_NAME) == Some(&*key.name));
         let mut nodes = BTreeMap::<String, LocalEndpoints>::new();
         for slice in slices.map(Object::parse::<EndpointSlice>) {
             for endpoint in slice.endpoints() {

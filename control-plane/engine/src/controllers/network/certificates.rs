@@ -136,7 +136,7 @@ pub struct IssuedCertificate {
 #[must_use]
 pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
     let asking: Vec<&Object> =
-        state.list(Kind::Ingress, None).filter(|one| requests_certificate(one)).collect();
+        state.list(Kind::Ingress, None).filter(|ingress| requests_certificate(ingress)).collect();
     if asking.is_empty() {
         return Certificates::default();
     }
@@ -290,9 +290,9 @@ mod tests {
 
     /// Lists each missing certificate as `SECRET=HOST,HOST`, followed by the reason if it cannot be issued.
     fn said(world: &World) -> Vec<String> {
-        let spell = |one: NeededCertificate| {
-            let refused = one.refused.map_or(String::new(), |why| format!(": {why}"));
-            format!("{}={}{refused}", one.secret.name, host_list(&one.hosts))
+        let spell = |certificate: NeededCertificate| {
+            let refused = certificate.refused.map_or(String::new(), |why| format!(": {why}"));
+            format!("{}={}{refused}", certificate.secret.name, host_list(&certificate.hosts))
         };
         let all = certificates(&world.state, Some("ca"), world.now).lacking;
         all.into_iter().map(spell).collect()

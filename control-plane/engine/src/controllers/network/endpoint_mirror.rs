@@ -158,8 +158,11 @@ fn take_best_match<'a>(
 ) -> Option<&'a Object> {
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
     let fitness = |value: &EndpointSlice| {
-        let kept =
-            value.endpoints().iter().filter_map(|one| ip(one)).filter(|ip| wanted.contains(ip));
+        let kept = value
+            .endpoints()
+            .iter()
+            .filter_map(|endpoint| ip(endpoint))
+            .filter(|ip| wanted.contains(ip));
         (Port::all(value.ports_json()) == content.ports, kept.count())
     };
     let values = slices.iter().map(|slice| slice.parse::<EndpointSlice>()).enumerate();
@@ -225,10 +228,10 @@ mod tests {
                 .as_array()
                 .unwrap()
                 .iter()
-                .map(|one| {
-                    let ready = one["conditions"]["ready"] == true;
+                .map(|endpoint| {
+                    let ready = endpoint["conditions"]["ready"] == true;
                     let mark = if ready { "" } else { "-" };
-                    format!("{}{mark}", one["addresses"][0].as_str().unwrap())
+                    format!("{}{mark}", endpoint["addresses"][0].as_str().unwrap())
                 })
                 .collect();
             let family = value["addressType"].as_str().unwrap();

@@ -71,7 +71,7 @@ pub(crate) fn affected_services(state: &State, change: &Change) -> Vec<Key> {
                 return Vec::new();
             }
             let services = state.list(Kind::Service, Some(&change.key().namespace));
-            keys_of(services.filter(|one| sides.iter().any(|side| selects(one, *side))))
+            keys_of(services.filter(|service| sides.iter().any(|side| selects(service, *side))))
         }
         _ => Vec::new(),
     }

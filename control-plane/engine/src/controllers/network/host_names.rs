@@ -32,7 +32,7 @@ fn whole_cluster() -> Key {
 fn reconcile(state: &State, _: &Key, stamper: &mut Stamper) -> Reconciliation {
     let namespaces: Vec<_> = state.list(Kind::Namespace, None).collect();
     let metadata: Vec<_> = namespaces.iter().copied().map(metadata).collect();
-    let names = namespaces.iter().map(|one| &*one.key().name);
+    let names = namespaces.iter().map(|namespace| &*namespace.key().name);
     let stored: BTreeMap<_, _> = names.zip(metadata.iter().map(record)).collect();
     let mut owners = Owners::read(&metadata);
     owners.adopt(&served(state, state.list(Kind::Ingress, None)));
@@ -40,7 +40,7 @@ fn reconcile(state: &State, _: &Key, stamper: &mut Stamper) -> Reconciliation {
     let mut result = Reconciliation::default();
     for namespace in namespaces {
         let name = &*namespace.key().name;
-        if let Some(record) = wanted.get(name).filter(|one| stored.get(name) != Some(one)) {
+        if let Some(record) = wanted.get(name).filter(|record| stored.get(name) != Some(record)) {
             let mut draft = Draft::of(namespace);
             draft.annotate(HOST_NAMES, encode(record).as_deref());
             result.change(draft);
@@ -55,14 +55,14 @@ fn wanted<'a>(stored: &BTreeMap<&'a str, Record>, owners: &Record) -> BTreeMap<&
     let mut wanted = stored.clone();
     for (namespace, record) in &mut wanted {
         record.retain(|host, held| {
-            let at_owner = stored.get(&*held.owner).and_then(|one| one.get(host));
+            let at_owner = stored.get(&*held.owner).and_then(|record| record.get(host));
             let has_moved = held.owner != *namespace && at_owner == Some(held);
             owners.get(host) == Some(held) && !has_moved
         });
     }
     for (host, ownership) in owners {
         let record = wanted.get_mut(&*ownership.owner);
-        if let Some(record) = record.filter(|one| one.len() < NAMES_MAX) {
+        if let Some(record) = record.filter(|record| record.len() < NAMES_MAX) {
             record.insert(host.clone(), ownership.clone());
         }
     }

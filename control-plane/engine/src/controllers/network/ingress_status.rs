@@ -135,9 +135,9 @@ mod tests {
             let all: Vec<String> = all
                 .into_iter()
                 .flatten()
-                .map(|one| {
-                    let place = one["ip"].as_str().or_else(|| one["hostname"].as_str());
-                    let ports = one["ports"]
+                .map(|address| {
+                    let place = address["ip"].as_str().or_else(|| address["hostname"].as_str());
+                    let ports = address["ports"]
                         .as_array()
                         .into_iter()
                         .flatten()

@@ -410,9 +410,9 @@ impl<'a> CopiedClaim<'a> {
 }
 
 /// Exchanges the directories or images of two PersistentVolumes.
-pub(super) fn swap_data(one: &mut Draft, other: &mut Draft) {
-    let sources = [other.value.clone(), one.value.clone()];
-    for (draft, source) in [one, other].into_iter().zip(&sources) {
+pub(super) fn swap_data(first: &mut Draft, other: &mut Draft) {
+    let sources = [other.value.clone(), first.value.clone()];
+    for (draft, source) in [first, other].into_iter().zip(&sources) {
         for field in ["csi", "local", "nodeAffinity"] {
             set_or_remove(
                 entry(&mut draft.value, "spec"),

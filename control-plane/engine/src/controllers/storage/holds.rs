@@ -29,7 +29,7 @@ pub fn restored(state: &State) -> impl Iterator<Item = Object> {
 /// The unknown data that claims were using last.
 pub fn rivals(state: &State) -> impl Iterator<Item = Value> {
     let volumes = state.list(Kind::PersistentVolume, None);
-    volumes.filter(|one| may_contain(one, FORMER_ROLE)).map(Object::to_value).filter(was_live)
+    volumes.filter(|volume| may_contain(volume, FORMER_ROLE)).map(Object::to_value).filter(was_live)
 }
 
 /// The writes that follow from a node's report, once its unknown data is in the state.

@@ -73,10 +73,12 @@ pub fn labels(state: &State) -> BTreeMap<String, Labels> {
 
 /// The volumes with data on a node.
 pub(super) fn held<'a>(state: &'a State, node: &str) -> Vec<(&'a Object, Value)> {
-    let volumes = state.list(Kind::PersistentVolume, None).filter(|one| may_contain(one, node));
-    let is_held =
-        |value: &Value| data_name(value).is_some() && holders(value).iter().any(|one| one == node);
-    volumes.map(|one| (one, one.to_value())).filter(|(_, value)| is_held(value)).collect()
+    let volumes =
+        state.list(Kind::PersistentVolume, None).filter(|volume| may_contain(volume, node));
+    let is_held = |value: &Value| {
+        data_name(value).is_some() && holders(value).iter().any(|holder| holder == node)
+    };
+    volumes.map(|volume| (volume, volume.to_value())).filter(|(_, value)| is_held(value)).collect()
 }
 
 /// The writes that follow from a node's report. `before` is the state from before the node was asked: a volume that has
@@ -128,7 +130,9 @@ pub fn reconcile(
         let all =
             [before, state].into_iter().flat_map(|state| state.list(Kind::PersistentVolume, None));
         known.extend(
-            all.filter_map(|one| volume::replicated::image(&one.to_value()).map(str::to_owned)),
+            all.filter_map(|object| {
+                volume::replicated::image(&object.to_value()).map(str::to_owned)
+            }),
         );
     }
     let room =

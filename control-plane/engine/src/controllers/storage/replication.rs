@@ -107,7 +107,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
     for (object, value, stored) in &all {
         let value = PersistentVolume::of(value);
         let claim = bound_claim(state, value);
-        let users = claim.iter().flat_map(|one| active_users(state, one.key()));
+        let users = claim.iter().flat_map(|object| active_users(state, object.key()));
         let mut volume = Volume {
             state,
             seen,
@@ -134,7 +134,11 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
     }
     // An assignment would create a deleted image again.
     plan.removals.retain(|(node, image)| {
-        plan.assignments.get(node).into_iter().flatten().all(|one| one.assignment.name != *image)
+        plan.assignments
+            .get(node)
+            .into_iter()
+            .flatten()
+            .all(|instruction| instruction.assignment.name != *image)
     });
     plan
 }
@@ -142,7 +146,7 @@ pub fn reconcile(state: &State, seen: &Observations, stamper: &mut Stamper) -> P
 /// Whether a scrub is requested, can run, and is not late. A late one must not hold back those of other volumes.
 fn is_scrubbing(record: &Record, now: Millis) -> bool {
     // A request's ID is its time.
-    let requested = record.scrub.request.as_ref().map(|one| one.id.cast_signed());
+    let requested = record.scrub.request.as_ref().map(|request| request.id.cast_signed());
     requested.is_some_and(|at| now.since(Millis(at)) < work_deadline(record))
         && record.health != Health::Unavailable
         && record.unchecked().next().is_none()
@@ -277,7 +281,7 @@ impl<'a> Volume<'a> {
                 && known.epoch < self.placement().epoch
                 && known.primary == node
                 && let Some(assignments) = plan.assignments.get_mut(node)
-                && assignments.iter().all(|one| one.assignment.name != self.image)
+                && assignments.iter().all(|instruction| instruction.assignment.name != self.image)
             {
                 assignments.push(Instruction::from(Assignment {
                     name: self.image.into(),

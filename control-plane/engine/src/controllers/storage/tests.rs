@@ -315,7 +315,7 @@ proptest! {
     fn nothing_is_bound_twice(moves in prop::collection::vec((0..8, 0..3_usize, 0..6_usize), 0..60)) {
         let mut world = world();
         let (mut past, mut partners) = (Vec::new(), BTreeMap::new());
-        let binder = controllers().into_iter().find(|one| one.name == "volume_claim").unwrap();
+        let binder = controllers().into_iter().find(|controller| controller.name == "volume_claim").unwrap();
         for (what, which, lag) in moves {
             past.push(world.state.clone());
             let (name, spec) = (format!("x{which}"), json!({"storageClassName": ""}));
@@ -335,8 +335,8 @@ proptest! {
                 let volume = bound_volume(&world.state, &claim.to_value());
                 prop_assert!(volume.is_some(), "{claim:?} names a volume of another claim");
                 let (ours, its) = (&claim.meta().uid, &volume.unwrap().meta().uid);
-                for (one, other) in [(ours, its), (its, ours)] {
-                    prop_assert_eq!(&*partners.entry(one.clone()).or_insert(other.clone()), other);
+                for (first, other) in [(ours, its), (its, ours)] {
+                    prop_assert_eq!(&*partners.entry(first.clone()).or_insert(other.clone()), other);
                 }
             }
         }

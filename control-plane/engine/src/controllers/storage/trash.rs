@@ -99,7 +99,7 @@ fn terminate(volume: &Object, mut draft: Draft, now: Millis) -> Write {
 pub(super) fn forget(volume: &Object, now: Millis) -> Write {
     let mut draft = Draft::of(volume);
     draft.edit::<PersistentVolume>().spec_mut().set_persistent_volume_reclaim_policy("Retain");
-    draft.retain("finalizers", |one| one != VOLUME_PROTECTION);
+    draft.retain("finalizers", |finalizer| finalizer != VOLUME_PROTECTION);
     // Another finalizer may keep the object, but an image must have only one placement.
     draft.annotate(volume::replicated::RECORD, None);
     terminate(volume, draft, now)
@@ -189,7 +189,7 @@ pub(super) fn expire(
 pub fn restored(state: &State) -> impl Iterator<Item = Object> {
     let expiring = state
         .list(Kind::PersistentVolume, None)
-        .filter(|one| one.annotation(PURGE_AFTER).is_some());
+        .filter(|volume| volume.annotation(PURGE_AFTER).is_some());
     expiring.map(Draft::of).map(|mut draft| {
         draft.annotate(PURGE_AFTER, None);
         draft.object()

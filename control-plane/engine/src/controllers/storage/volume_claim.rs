@@ -286,7 +286,7 @@ fn report(
 /// Removes a deleted claim that has no other finalizers, and reclaims its volume in the same atomic write.
 fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write> {
     let mut finalizers = claim.meta().finalizers.iter();
-    if finalizers.any(|one| &**one != CLAIM_PROTECTION) {
+    if finalizers.any(|finalizer| &**finalizer != CLAIM_PROTECTION) {
         return None;
     }
     let volume = bound_volume(state, &claim.to_value());

@@ -89,8 +89,8 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 pub(crate) fn stop_old_versions(state: &State, workload: &Object) -> Vec<Write> {
     let mut unwritten = Reconciliation::default();
     let rollout = Some(workload)
-        .filter(|one| one.kind() == Kind::Deployment)
-        .and_then(|one| Rollout::read(state, one, &mut unwritten))
+        .filter(|object| object.kind() == Kind::Deployment)
+        .and_then(|object| Rollout::read(state, object, &mut unwritten))
         .filter(|rollout| !rollout.is_paused());
     let old = rollout.into_iter().flat_map(|rollout| rollout.old);
     let stop = |mut draft: Draft| {

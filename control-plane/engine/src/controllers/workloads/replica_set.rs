@@ -62,7 +62,7 @@ pub(crate) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
 /// Takes the pods whose success counts out of `ended`, and deletes those beyond `desired`. Returns how many stay.
 fn take_completed(set: &mut Workload<'_>, ended: &mut Vec<Object>, desired: usize) -> usize {
     let has_succeeded =
-        |pod: &mut Object| pod.pod().is_some_and(|one| one.phase == Phase::Succeeded);
+        |pod: &mut Object| pod.pod().is_some_and(|pod| pod.phase == Phase::Succeeded);
     if !set.runs_until_success() {
         return 0;
     }

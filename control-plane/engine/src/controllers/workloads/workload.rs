@@ -143,7 +143,7 @@ pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let namespace = Some(&*object.key().namespace);
     let refused = |namespace| {
         let all = state.list(kind, namespace);
-        keys_of(all.filter(|one| one.has_condition(REPLICA_FAILURE)))
+        keys_of(all.filter(|object| object.has_condition(REPLICA_FAILURE)))
     };
     match object.kind() {
         own if own == kind => vec![object.key().clone()],
@@ -161,7 +161,7 @@ pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
 /// The workloads of `kind` whose selector matches an orphan.
 pub(crate) fn adopters(state: &State, kind: Kind, orphan: &Object) -> Vec<Key> {
     let all = state.list(kind, Some(&orphan.key().namespace));
-    keys_of(all.filter(|one| selects(one, orphan)))
+    keys_of(all.filter(|object| selects(object, orphan)))
 }
 
 /// A workload's selector; `None` if it is invalid or empty, so that it selects nothing.

@@ -84,7 +84,7 @@ fn prune(schema: &mut Value) {
             }
             (other, _) if !NESTED.contains(&other) => {}
             (_, Value::Array(all)) => all.iter_mut().for_each(prune),
-            (_, one) => prune(one),
+            (_, schema) => prune(schema),
         }
     }
 }
@@ -121,7 +121,7 @@ pub(super) fn warn(schema: &At<'_, '_>, found: &mut Warnings) {
                 }
             }
             _ if NESTED.contains(&keyword) => {
-                value.each().chain([value]).for_each(|one| warn(&one, found))
+                value.each().chain([value]).for_each(|item| warn(&item, found))
             }
             _ if keeps_empty(keyword).is_none() => found.add(&value, DROPPED),
             _ => {}

@@ -95,7 +95,7 @@ fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
             .field("spec")
             .field(list)
             .each()
-            .any(|one| one.field("name").text() == container.text())
+            .any(|policy| policy.field("name").text() == container.text())
     };
     if container.exists() && !is_in("containers") && !is_in("initContainers") {
         errors.invalid(

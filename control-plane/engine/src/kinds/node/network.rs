@@ -35,12 +35,12 @@ pub(super) fn validate(
     }
     if differs(&addresses, old.status().addresses_json()) {
         let known = old.status().addresses_json().as_array();
-        let is_new = |one: &At<'_, '_>| {
-            known.is_none_or(|known| !known.iter().any(|old| Some(old) == one.value()))
+        let is_new = |entry: &At<'_, '_>| {
+            known.is_none_or(|known| !known.iter().any(|old| Some(old) == entry.value()))
         };
-        for one in addresses.each().filter(is_new) {
-            if matches!(one.field("type").text(), "InternalIP" | "ExternalIP") {
-                validate_node_address(state, &one.field("address"), errors);
+        for entry in addresses.each().filter(is_new) {
+            if matches!(entry.field("type").text(), "InternalIP" | "ExternalIP") {
+                validate_node_address(state, &entry.field("address"), errors);
             }
         }
     }

@@ -36,7 +36,7 @@ pub(super) fn validate(pod: &Pod<'_, '_>, errors: &mut Errors) {
     }
     let mut seen = BTreeSet::new();
     for container in main.each() {
-        one(&container, pod, errors);
+        check_container(&container, pod, errors);
         named_once(&container, &mut seen, errors);
         probe::validate(spec, &container, errors);
         let detail = "may not be set for non-init containers";
@@ -44,7 +44,7 @@ pub(super) fn validate(pod: &Pod<'_, '_>, errors: &mut Errors) {
     }
     host_port_conflicts(&main, errors);
     for container in init.each() {
-        one(&container, pod, errors);
+        check_container(&container, pod, errors);
         named_once(&container, &mut seen, errors);
         let policy = container.field("restartPolicy");
         match policy.text() {
@@ -55,7 +55,7 @@ pub(super) fn validate(pod: &Pod<'_, '_>, errors: &mut Errors) {
     }
     let targets = seen.clone();
     for container in spec.field("ephemeralContainers").each() {
-        one(&container, pod, errors);
+        check_container(&container, pod, errors);
         named_once(&container, &mut seen, errors);
         ephemeral::validate(&container, &targets, errors);
     }
@@ -68,7 +68,7 @@ fn named_once<'v>(container: &At<'_, 'v>, seen: &mut BTreeSet<&'v str>, errors: 
     }
 }
 
-fn one(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
+fn check_container(container: &At<'_, '_>, pod: &Pod<'_, '_>, errors: &mut Errors) {
     let (name, image) = (container.field("name"), container.field("image"));
     errors.check_required(&name, names::dns_label);
     if image.text().is_empty() {

@@ -53,7 +53,7 @@ pub(crate) fn validate_additions(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mu
     let (was, is) = (old.field("spec"), new.field("spec"));
     let list = is.field("ephemeralContainers");
     let now: BTreeMap<_, _> =
-        list.each().map(|one| (one.field("name").text(), one.value())).collect();
+        list.each().map(|container| (container.field("name").text(), container.value())).collect();
     for container in was.field("ephemeralContainers").each() {
         let name = container.field("name").text();
         let how = match now.get(name) {

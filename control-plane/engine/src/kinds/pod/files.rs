@@ -48,14 +48,14 @@ pub(super) fn projected(at: &At<'_, '_>, errors: &mut Errors) {
             errors.forbidden(&source, "may not specify more than 1 volume type per source");
         }
         for (kind, _) in source.entries() {
-            let one = source.field(kind);
+            let projection = source.field(kind);
             match kind {
-                "configMap" | "secret" => keyed(&one, "name", errors),
-                "downwardAPI" => fields(&one, errors),
-                "serviceAccountToken" => token(&one, errors),
+                "configMap" | "secret" => keyed(&projection, "name", errors),
+                "downwardAPI" => fields(&projection, errors),
+                "serviceAccountToken" => token(&projection, errors),
                 _ => {}
             }
-            for item in one.field("items").each() {
+            for item in projection.field("items").each() {
                 let path = item.field("path");
                 if !paths.insert(path.text()) {
                     errors.invalid(&path, "conflicting duplicate paths");

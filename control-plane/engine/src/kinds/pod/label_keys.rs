@@ -22,7 +22,7 @@ pub(super) fn merge(pod: &mut Value) {
             merge_term(term, &labels);
         }
         let preferred = each(side, "preferredDuringSchedulingIgnoredDuringExecution");
-        for term in preferred.filter_map(|one| one.get_mut("podAffinityTerm")) {
+        for term in preferred.filter_map(|weighted| weighted.get_mut("podAffinityTerm")) {
             merge_term(map(term), &labels);
         }
     }
@@ -45,7 +45,9 @@ fn merge_term(term: &mut Map<String, Value>, labels: &Value) {
         };
         if let Value::Array(all) = map(selector).entry("matchExpressions").or_insert(json!([])) {
             let known: std::collections::BTreeSet<_> = all.iter().map(Value::to_string).collect();
-            all.extend(added.into_iter().filter(|one| !known.contains(&one.to_string())));
+            all.extend(
+                added.into_iter().filter(|requirement| !known.contains(&requirement.to_string())),
+            );
         }
     }
 }

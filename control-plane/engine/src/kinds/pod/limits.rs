@@ -67,15 +67,15 @@ fn apply_defaults(item: &Value, pod: &mut Value) {
 pub(crate) fn admit(state: &State, namespace: &str, pod: &Pod) -> Result<(), Refused> {
     let containers = || pod.spec().init_containers().iter().chain(pod.spec().containers());
     for (code, item) in bounds(state, namespace, "Container") {
-        let checked =
-            containers().try_for_each(|one| check(&item, |list, name| amount(one, list, name)));
+        let checked = containers()
+            .try_for_each(|container| check(&item, |list, name| amount(container, list, name)));
         checked.map_err(|message| Refused { code, message })?;
     }
     for (code, item) in bounds(state, namespace, "Pod") {
         let spec = pod.spec();
         let total = |list: &str, name: &str| {
-            let is_named = containers().any(|one| amount(one, list, name).is_some());
-            let peak = Requests::peak(spec, |one| amount(one, list, name).unwrap_or(0));
+            let is_named = containers().any(|container| amount(container, list, name).is_some());
+            let peak = Requests::peak(spec, |container| amount(container, list, name).unwrap_or(0));
             amount(spec, list, name).or(is_named.then_some(peak))
         };
         check(&item, total).map_err(|message| Refused { code, message })?;

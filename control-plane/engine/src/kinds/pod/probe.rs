@@ -91,21 +91,21 @@ fn numbers(probe: &At<'_, '_>, errors: &mut Errors) {
 fn handler(at: &At<'_, '_>, kinds: &[&str], errors: &mut Errors) {
     let mut found = 0;
     for kind in kinds {
-        let one = at.field(kind);
-        if !one.exists() {
+        let handler = at.field(kind);
+        if !handler.exists() {
             continue;
         }
         found += 1;
         if found > 1 {
-            errors.forbidden(&one, "may not specify more than 1 handler type");
+            errors.forbidden(&handler, "may not specify more than 1 handler type");
             continue;
         }
         match *kind {
-            "exec" if one.field("command").len() == 0 => {
-                errors.required(&one.field("command"), "");
+            "exec" if handler.field("command").len() == 0 => {
+                errors.required(&handler.field("command"), "");
             }
-            "httpGet" => http_get(&one, errors),
-            "tcpSocket" | "grpc" => port(&one.field("port"), errors),
+            "httpGet" => http_get(&handler, errors),
+            "tcpSocket" | "grpc" => port(&handler.field("port"), errors),
             _ => {}
         }
     }

@@ -14,8 +14,8 @@ const POLICIES: [&str; 2] = ["NotRequired", "RestartContainer"];
 pub(super) fn policies(spec: &At<'_, '_>, container: &At<'_, '_>, errors: &mut Errors) {
     let list = container.field("resizePolicy");
     let mut seen = Vec::new();
-    for one in list.each() {
-        let (resource, policy) = (one.field("resourceName"), one.field("restartPolicy"));
+    for entry in list.each() {
+        let (resource, policy) = (entry.field("resourceName"), entry.field("restartPolicy"));
         if seen.contains(&resource.text()) {
             errors.duplicate(&list, resource.text());
         }
@@ -108,7 +108,8 @@ fn without_resizable(spec: Option<&Value>) -> Value {
             for amounts in resources.values_mut().filter_map(Value::as_object_mut) {
                 amounts.retain(|name, _| !RESIZABLE.contains(&name.as_str()));
             }
-            resources.retain(|_, amounts| amounts.as_object().is_none_or(|one| !one.is_empty()));
+            resources
+                .retain(|_, amounts| amounts.as_object().is_none_or(|amounts| !amounts.is_empty()));
         }
     }
     spec

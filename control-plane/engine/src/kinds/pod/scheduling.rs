@@ -37,8 +37,8 @@ fn node_affinity(affinity: &At<'_, '_>, errors: &mut Errors) {
         if terms.len() == 0 {
             errors.required(&terms, "must have at least one node selector term");
         }
-        for one in terms.each() {
-            node_selector_term(&one, errors);
+        for entry in terms.each() {
+            node_selector_term(&entry, errors);
         }
     }
     for preferred in affinity.field("preferredDuringSchedulingIgnoredDuringExecution").each() {

@@ -44,7 +44,8 @@ pub(super) fn container(spec: &At<'_, '_>, context: &At<'_, '_>, errors: &mut Er
         errors.invalid_as(context, context.value(), detail);
     }
     let capabilities = context.field("capabilities");
-    let is_admin = capabilities.field("add").each().any(|one| one.text() == "CAP_SYS_ADMIN");
+    let is_admin =
+        capabilities.field("add").each().any(|capability| capability.text() == "CAP_SYS_ADMIN");
     if is_admin && escalation.exists() && !escalation.is_true() {
         let detail =
             "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";

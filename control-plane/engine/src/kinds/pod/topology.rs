@@ -16,18 +16,19 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
         let required = side.field("requiredDuringSchedulingIgnoredDuringExecution");
         each(&required, errors, term);
         let preferred = side.field("preferredDuringSchedulingIgnoredDuringExecution");
-        each(&preferred, errors, |one, errors| {
-            weight(one, errors);
-            term(&one.field("podAffinityTerm"), errors);
+        each(&preferred, errors, |weighted, errors| {
+            weight(weighted, errors);
+            term(&weighted.field("podAffinityTerm"), errors);
         });
     }
     let (constraints, mut seen) = (spec.field("topologySpreadConstraints"), BTreeSet::new());
-    each(&constraints, errors, |one, errors| {
-        term(one, errors);
-        spread(one, errors);
-        let [key, when] = ["topologyKey", "whenUnsatisfiable"].map(|name| one.field(name).text());
+    each(&constraints, errors, |constraint, errors| {
+        term(constraint, errors);
+        spread(constraint, errors);
+        let [key, when] =
+            ["topologyKey", "whenUnsatisfiable"].map(|name| constraint.field(name).text());
         if let Some(pair) = seen.replace(format!("{{{key}, {when}}}")) {
-            errors.duplicate(&one.field("{topologyKey, whenUnsatisfiable}"), pair);
+            errors.duplicate(&constraint.field("{topologyKey, whenUnsatisfiable}"), pair);
         }
     });
 }
@@ -36,7 +37,7 @@ fn each(list: &At<'_, '_>, errors: &mut Errors, mut check: impl FnMut(&At<'_, '_
     if list.len() > TERMS_MAX {
         errors.too_many(list, TERMS_MAX);
     }
-    list.each().for_each(|one| check(&one, errors));
+    list.each().for_each(|item| check(&item, errors));
 }
 
 fn term(term: &At<'_, '_>, errors: &mut Errors) {

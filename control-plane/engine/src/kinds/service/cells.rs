@@ -38,7 +38,7 @@ pub(super) fn external(service: &Service) -> String {
         "LoadBalancer" => {
             let given = balancer::addresses(service.status().load_balancer());
             let both = [given, own.join(",")];
-            let both: Vec<String> = both.into_iter().filter(|one| !one.is_empty()).collect();
+            let both: Vec<String> = both.into_iter().filter(|cell| !cell.is_empty()).collect();
             if both.is_empty() {
                 return "<pending>".to_owned();
             }

@@ -27,7 +27,7 @@ const ONLY_BALANCED: &str = "may only be used when `type` is 'LoadBalancer'";
 /// Validates a Service's spec.
 pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
-    let of = object.value().and_then(|one| Type::of(Service::of(one)));
+    let of = object.value().and_then(|service| Type::of(Service::of(service)));
     let word = spec.field("type");
     if of.is_none() {
         errors.not_supported(&word, &TYPES);
@@ -54,8 +54,8 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         cluster_ips(&spec, headless, errors);
         families(&spec, errors);
     }
-    for one in spec.field("externalIPs").each() {
-        address::target(&one, errors);
+    for external_ip in spec.field("externalIPs").each() {
+        address::target(&external_ip, errors);
     }
     balanced(&spec, of, errors);
     policies(&spec, of, errors);
@@ -99,10 +99,10 @@ struct Shown<'a> {
 fn all_ports(ports: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
     let mut names = BTreeSet::new();
     let (mut numbers, mut outside) = (BTreeSet::new(), BTreeSet::new());
-    for one in ports.each() {
-        one_port(&one, ports.len() > 1, &mut names, errors);
-        let word = one.field("protocol").text();
-        let number = one.field("port").int().unwrap_or(0);
+    for entry in ports.each() {
+        one_port(&entry, ports.len() > 1, &mut names, errors);
+        let word = entry.field("protocol").text();
+        let number = entry.field("port").int().unwrap_or(0);
         if !numbers.insert((word, number)) {
             let shown = Shown {
                 name: "",
@@ -112,9 +112,9 @@ fn all_ports(ports: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
                 target_port: 0,
                 node_port: 0,
             };
-            errors.duplicate(&one, shown);
+            errors.duplicate(&entry, shown);
         }
-        let node_port = one.field("nodePort");
+        let node_port = entry.field("nodePort");
         let Some(number) = node_port.int().filter(|number| *number != 0) else {
             continue;
         };
@@ -184,7 +184,7 @@ fn cluster_ips(spec: &At<'_, '_>, headless: bool, errors: &mut Errors) {
         return;
     }
     let parsed: Option<Vec<IpAddr>> =
-        list.each().map(|one| address::address(&one, errors)).collect();
+        list.each().map(|item| address::address(&item, errors)).collect();
     if list.len() > 2 {
         errors.invalid_as(&list, shown, "may only hold up to 2 values");
     }
@@ -197,13 +197,13 @@ fn cluster_ips(spec: &At<'_, '_>, headless: bool, errors: &mut Errors) {
     }
     let families = spec.field("ipFamilies");
     let pairs = list.each().zip(parsed).zip(families.each()).enumerate();
-    for (index, ((one, address), family)) in pairs {
+    for (index, ((entry, address), family)) in pairs {
         let found = if address.is_ipv4() { "IPv4" } else { "IPv6" };
         let wanted = family.text();
         if FAMILIES.contains(&wanted) && wanted != found {
             let detail =
                 format!("expected an {wanted} value as indicated by `ipFamilies[{index}]`");
-            errors.invalid(&one, &detail);
+            errors.invalid(&entry, &detail);
         }
     }
 }
@@ -213,13 +213,13 @@ fn families(spec: &At<'_, '_>, errors: &mut Errors) {
     let is_manual = spec.value().and_then(Value::as_object).is_some_and(super::is_manual);
     let (families, policy) = (spec.field("ipFamilies"), spec.field("ipFamilyPolicy"));
     let mut seen = BTreeSet::new();
-    for one in families.each() {
-        match one.text() {
-            known if !FAMILIES.contains(&known) => errors.not_supported(&one, &FAMILIES),
-            "IPv6" if !is_manual => errors.invalid(&one, "not configured on this cluster"),
+    for entry in families.each() {
+        match entry.text() {
+            known if !FAMILIES.contains(&known) => errors.not_supported(&entry, &FAMILIES),
+            "IPv6" if !is_manual => errors.invalid(&entry, "not configured on this cluster"),
             _ => {}
         }
-        errors.unique(&one, &mut seen);
+        errors.unique(&entry, &mut seen);
     }
     match policy.text() {
         "RequireDualStack" if !is_manual => {
@@ -239,8 +239,8 @@ fn balanced(spec: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
     if ranges.len() > 0 && !is_balanced {
         errors.forbidden(&spec.field("LoadBalancerSourceRanges"), ONLY_BALANCED);
     }
-    for one in ranges.each() {
-        address::range(&one, errors);
+    for entry in ranges.each() {
+        address::range(&entry, errors);
     }
     let (allocate, class) =
         (spec.field("allocateLoadBalancerNodePorts"), spec.field("loadBalancerClass"));

@@ -148,7 +148,7 @@ fn drop_same(old: &Fields, new: &mut Fields, names: &[&str]) {
 
 /// Rejects changes to immutable fields.
 pub(super) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
-    let of = |at: &At<'_, '_>| at.value().and_then(|one| Type::of(Service::of(one)));
+    let of = |at: &At<'_, '_>| at.value().and_then(|service| Type::of(Service::of(service)));
     let (was, is) = (of(old), of(new));
     let (old, new) = (old.field("spec"), new.field("spec"));
     if was == Some(Type::LoadBalancer) && was == is {

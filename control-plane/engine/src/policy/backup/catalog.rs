@@ -144,8 +144,10 @@ impl Backup {
                  back it up in another way, and annotate the claim with skiff.io/backup=false"
             )
         });
-        let others =
-            self.unsaved.iter().map(|one| format!("{one} is not backed up; {}", one.remedy()));
+        let others = self
+            .unsaved
+            .iter()
+            .map(|unsaved| format!("{unsaved} is not backed up; {}", unsaved.remedy()));
         claims.chain(others).collect()
     }
 
@@ -184,8 +186,8 @@ impl Backup {
         for name in &self.missing_namespaces {
             labels.insert(format!("missing/{name}"), "namespace".into());
         }
-        for (index, one) in self.unsaved.iter().enumerate() {
-            labels.insert(format!("unsaved/{index}"), one.label());
+        for (index, unsaved) in self.unsaved.iter().enumerate() {
+            labels.insert(format!("unsaved/{index}"), unsaved.label());
         }
         for (name, claim) in &self.claims {
             let word = match claim.state {

@@ -41,7 +41,7 @@ pub(crate) fn original<'a>(state: &'a State, namespace: &str) -> Option<&'a str>
 #[must_use]
 pub fn is_drill(state: &State, namespace: &str) -> bool {
     let found = state.get(&Key::cluster(Kind::Namespace, namespace));
-    found.is_some_and(|one| one.meta().labels.get(DRILL_OF).is_some())
+    found.is_some_and(|namespace| namespace.meta().labels.get(DRILL_OF).is_some())
 }
 
 /// When a namespace is deleted; `None` unless it is a clone with a valid [`TTL`] that has begun.
@@ -106,12 +106,16 @@ mod tests {
             let namespace = world.put(json!({"apiVersion": "v1", "kind": "Namespace",
                 "metadata": {"name": "copy", "labels": {label: "shop"}, "annotations": {TTL: ttl}}}));
             let saved = contents::objects(&world.state, &[].into());
-            let is_saved = saved.iter().any(|one| one.key() == namespace.key());
+            let is_saved = saved.iter().any(|object| object.key() == namespace.key());
             assert_eq!(is_saved, label != CLONE_OF, "{name}");
             world.wait(7200);
             world.settle();
             let left = world.state.get(namespace.key());
-            assert_eq!(left.is_some_and(|one| one.meta().deletion.is_none()), stays, "{name}");
+            assert_eq!(
+                left.is_some_and(|object| object.meta().deletion.is_none()),
+                stays,
+                "{name}"
+            );
         }
     }
 }

@@ -65,7 +65,7 @@ pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a O
         let namespace = state.get(&Key::cluster(Kind::Namespace, name));
         let is_implied = namespaces.is_empty() && !namespace.is_some_and(clones::is_clone);
         (is_implied || namespaces.contains(name))
-            && namespace.is_some_and(|one| one.meta().deletion.is_none())
+            && namespace.is_some_and(|namespace| namespace.meta().deletion.is_none())
     };
     let is_covered = |object: &Object| match (object.kind(), &*object.key().namespace) {
         (Kind::Namespace, _) => covers(&object.key().name),
@@ -86,7 +86,7 @@ pub fn objects<'a>(state: &'a State, namespaces: &BTreeSet<String>) -> Vec<&'a O
     };
     state
         .objects()
-        .filter(|one| !is_derived(state, one) && is_live(one) && is_covered(one))
+        .filter(|object| !is_derived(state, object) && is_live(object) && is_covered(object))
         .collect()
 }
 
@@ -162,7 +162,7 @@ pub fn may_be_unused(state: &State, claim: &Key, volume: &Value) -> bool {
 pub fn running_users(state: &State, claim: &Key) -> Vec<Object> {
     let is_running = |pod: &Object| {
         let value = pod.parse::<Pod>();
-        value.status().container_statuses().iter().any(|one| one.state().has_running())
+        value.status().container_statuses().iter().any(|status| status.state().has_running())
     };
     active_users(state, claim).map(|(pod, _)| pod.clone()).filter(is_running).collect()
 }
@@ -177,7 +177,7 @@ pub fn has_hook(pod: &Object) -> bool {
 fn unprepared_claims(pod: &Object) -> BTreeSet<String> {
     let value = pod.parse::<Pod>();
     let written = exclusive::written(value.spec()).filter(|_| !has_hook(pod));
-    written.filter_map(|(one, _)| volume::claim_name(&value, one)).collect()
+    written.filter_map(|(mounted, _)| volume::claim_name(&value, mounted)).collect()
 }
 
 /// Whether a claim of these pods needs no pause. One pod's hook says nothing about what another pod writes.
@@ -239,8 +239,9 @@ impl Hook {
             .ok_or_else(|| format!("{HOOK} must be a shell command or a JSON array of strings"))?;
         let wanted = annotation(pod, HOOK_CONTAINER);
         let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
-        let container =
-            containers.map(|one| one.name()).find(|name| wanted.is_empty() || *name == wanted);
+        let container = containers
+            .map(|container| container.name())
+            .find(|name| wanted.is_empty() || *name == wanted);
         let container = container
             .ok_or_else(|| format!("{HOOK_CONTAINER} must name a container of the pod"))?
             .to_owned();

@@ -62,8 +62,8 @@ mod tests {
             ("node/n1.example/default", "node/n1.example"),
             ("node/n1/weekly/", "node/n1/weekly"),
         ];
-        for (one, other) in same {
-            assert_eq!(parse(one).unwrap(), parse(other).unwrap());
+        for (first, other) in same {
+            assert_eq!(parse(first).unwrap(), parse(other).unwrap());
         }
         for text in [
             "s3://",

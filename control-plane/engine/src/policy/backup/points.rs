@@ -77,13 +77,13 @@ fn is_usable(copy: &Value) -> bool {
 pub fn in_volumes(volumes: &[Value]) -> Vec<Point> {
     let bound: BTreeMap<String, &Value> = volumes
         .iter()
-        .filter(|one| Role::of(one) == Role::Live)
-        .filter_map(|one| Some((name_of(&volume::claim_ref(one)?), one)))
+        .filter(|volume| Role::of(volume) == Role::Live)
+        .filter_map(|volume| Some((name_of(&volume::claim_ref(volume)?), volume)))
         .collect();
     // The last backups come first, so that they win against others of the same second.
     let mut points: Vec<_> =
         bound.iter().filter_map(|(claim, live)| last_backup(claim, live, volumes)).collect();
-    for copy in volumes.iter().filter(|one| is_usable(one)) {
+    for copy in volumes.iter().filter(|volume| is_usable(volume)) {
         let claim = annotation(copy, COPY_OF);
         let live = bound.get(claim).copied().unwrap_or(&Value::Null);
         let location = format!("pv/{}", json::name(copy));
@@ -108,7 +108,8 @@ fn sorted(mut points: Vec<Point>) -> Vec<Point> {
 
 fn last_backup(claim: &str, live: &Value, volumes: &[Value]) -> Option<Point> {
     let location = Some(annotation(live, LAST_BACKUP)).filter(|last| !last.is_empty())?;
-    let copy = volumes.iter().find(|one| Some(json::name(one)) == location.strip_prefix("pv/"));
+    let copy =
+        volumes.iter().find(|volume| Some(json::name(volume)) == location.strip_prefix("pv/"));
     Some(Point {
         claim: claim.into(),
         location: location.into(),
@@ -121,7 +122,7 @@ fn last_backup(claim: &str, live: &Value, volumes: &[Value]) -> Option<Point> {
 
 /// `live` is the claim's volume, or null.
 fn standing(copy: &Value, live: &Value, volumes: &[Value]) -> Standing {
-    let version = |one: &Value| annotation(one, IMAGE_VERSION).parse::<u64>().ok();
+    let version = |volume: &Value| annotation(volume, IMAGE_VERSION).parse::<u64>().ok();
     let is_newer =
         |other: &Value| data_name(other) == data_name(copy) && version(other) > version(copy);
     if version(copy).is_some_and(|own| own == 0 || volumes.iter().any(is_newer)) {
@@ -177,7 +178,7 @@ fn collect(state: &State, is_relevant: impl Fn(&&Object) -> bool) -> Vec<Point> 
         points.extend(record.entries(state));
     }
     // The backups of a restored state are no newer than the data that it holds back.
-    let superseded = volumes.iter().filter(|one| Hold::of(one) == Some(Hold::Superseded));
+    let superseded = volumes.iter().filter(|volume| Hold::of(volume) == Some(Hold::Superseded));
     for claim in superseded.filter_map(volume::claim_ref) {
         for point in points
             .iter_mut()
@@ -202,7 +203,7 @@ pub fn lose_nodes(points: &mut [Point], is_lost: impl Fn(&str) -> bool) {
 /// The command that restores a claim, and what it brings back, as a phrase that starts with "run".
 #[must_use]
 pub fn advice(state: &State, claim: &Key) -> String {
-    advice_from(&collect(state, |one| may_contain(one, &claim.name)), claim)
+    advice_from(&collect(state, |object| may_contain(object, &claim.name)), claim)
 }
 
 /// Like [`advice`], from a catalogue that has been read already.

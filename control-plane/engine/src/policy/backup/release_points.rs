@@ -193,18 +193,18 @@ impl Points {
 
     fn is_orphaned(&self, state: &State) -> bool {
         let namespace = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
-        namespace.is_none_or(|one| one.meta().uid.as_str() != self.namespace_uid)
+        namespace.is_none_or(|namespace| namespace.meta().uid.as_str() != self.namespace_uid)
     }
 
     /// The point of a release.
     #[must_use]
     pub fn before(&self, release: ReleaseId) -> Option<&ReleasePoint> {
-        self.items.iter().find(|one| one.before == release)
+        self.items.iter().find(|point| point.before == release)
     }
 
     /// The data of all points.
     pub fn sources(&self) -> impl Iterator<Item = &PointLocation> {
-        self.items.iter().flat_map(|one| one.claims.values())
+        self.items.iter().flat_map(|point| point.claims.values())
     }
 
     /// Removes the points that `is_dropped`, and the staged copies. Returns the copies that are no longer needed.
@@ -273,8 +273,8 @@ impl Points {
 /// The readable records of all projects.
 pub fn all(state: &State) -> impl Iterator<Item = Points> {
     let secrets = state.list(Kind::Secret, Some(NAMESPACE));
-    let records = secrets.filter(|one| one.key().name.starts_with(PREFIX));
-    records.filter_map(|one| Points::read(one).ok())
+    let records = secrets.filter(|secret| secret.key().name.starts_with(PREFIX));
+    records.filter_map(|record| Points::read(record).ok())
 }
 
 #[cfg(test)]

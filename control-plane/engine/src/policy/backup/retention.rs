@@ -42,22 +42,26 @@ impl Retention {
         if self.keeps_all() {
             return Vec::new();
         }
-        let is_ours =
-            |one: &&Backup| one.origin() == latest.origin() && one.began() <= latest.began();
+        let is_ours = |backup: &&Backup| {
+            backup.origin() == latest.origin() && backup.began() <= latest.began()
+        };
         let ours = || all.iter().rev().filter(is_ours);
         let mut kept = self.kept(ours());
-        kept.extend(self.kept(ours().filter(|one| one.complete)));
+        kept.extend(self.kept(ours().filter(|backup| backup.complete)));
         let mut seen = BTreeSet::new();
-        for one in ours().take_while(|one| latest.began().since(one.began()) < DELETED_CLAIM_LIFE) {
-            if one.claims_that_are(Coverage::Saved).filter(|claim| seen.insert(*claim)).count() > 0
+        for backup in
+            ours().take_while(|backup| latest.began().since(backup.began()) < DELETED_CLAIM_LIFE)
+        {
+            if backup.claims_that_are(Coverage::Saved).filter(|claim| seen.insert(*claim)).count()
+                > 0
             {
-                kept.insert(&one.id);
+                kept.insert(&backup.id);
             }
         }
         for claim in latest.claims.keys() {
-            kept.extend(self.kept(ours().filter(|one| one.data_of(claim).is_some())));
+            kept.extend(self.kept(ours().filter(|backup| backup.data_of(claim).is_some())));
         }
-        ours().filter(|one| !kept.contains(one.id.as_str())).collect()
+        ours().filter(|backup| !kept.contains(backup.id.as_str())).collect()
     }
 
     /// For each rule, the newest backup of each of the latest periods that have one. As in restic, a rule with
@@ -69,14 +73,14 @@ impl Retention {
         let mut kept = BTreeSet::new();
         for ((_, format), count) in RULES.into_iter().zip(self.counts) {
             let mut periods = BTreeSet::new();
-            let firsts = newest_first.clone().filter(|one| {
-                let time = Timestamp::from_millisecond(one.began().0)
+            let firsts = newest_first.clone().filter(|backup| {
+                let time = Timestamp::from_millisecond(backup.began().0)
                     .unwrap_or_default()
                     .to_zoned(self.zone.clone());
                 format.is_none_or(|format| periods.insert(time.strftime(format).to_string()))
             });
             let oldest = newest_first.clone().last();
-            kept.extend(firsts.chain(oldest).take(count).map(|one| one.id.as_str()));
+            kept.extend(firsts.chain(oldest).take(count).map(|backup| backup.id.as_str()));
         }
         kept
     }

@@ -14,7 +14,10 @@ fn minute(minutes: u64) -> Millis {
 }
 
 fn state_of(objects: impl IntoIterator<Item = Value>) -> State {
-    State::restore(Revision(1), objects.into_iter().map(|one| Object::from_value(one).unwrap()))
+    State::restore(
+        Revision(1),
+        objects.into_iter().map(|object| Object::from_value(object).unwrap()),
+    )
 }
 
 fn object(kind: &str, namespace: &str, name: &str) -> Value {
@@ -50,7 +53,10 @@ fn backup(minutes: u64, saved: &str) -> Backup {
 
 fn kept(rules: Value, all: &[Backup]) -> Vec<u64> {
     let expired = stored(rules).schedule.unwrap().retention.expired(all, all.last().unwrap());
-    all.iter().filter(|one| !expired.contains(one)).map(|one| one.id.parse().unwrap()).collect()
+    all.iter()
+        .filter(|backup| !expired.contains(backup))
+        .map(|backup| backup.id.parse().unwrap())
+        .collect()
 }
 
 #[test]
@@ -136,7 +142,7 @@ fn an_unfinished_restore_and_a_missing_namespace_hold_back_retention() {
         let schedule = stored(json!({"keep-last": "1", "namespaces": namespaces}));
         let state = state_of([schedule.object.to_value(), record.clone()]);
         let found = expired(&state, ("", "s"), &all, minute(now));
-        assert_eq!(found.iter().map(|one| &*one.id).collect::<String>(), expected);
+        assert_eq!(found.iter().map(|backup| &*backup.id).collect::<String>(), expected);
     }
 }
 
@@ -160,11 +166,11 @@ proptest! {
         for (time, saved) in (0..).zip(&runs) {
             all.push(backup(time, saved));
             let kept = kept(json!({"keep-last": "1"}), &all);
-            all.retain(|one| kept.contains(&one.id.parse().unwrap()));
+            all.retain(|backup| kept.contains(&backup.id.parse().unwrap()));
         }
         let last = |part| runs.iter().rposition(|saved| saved.contains(part));
         let expected = ["", "a", "b", "ab"].into_iter().filter_map(last).collect::<BTreeSet<_>>();
-        prop_assert_eq!(all.iter().map(|one| one.id.parse::<usize>().unwrap()).collect::<BTreeSet<_>>(), expected);
+        prop_assert_eq!(all.iter().map(|backup| backup.id.parse::<usize>().unwrap()).collect::<BTreeSet<_>>(), expected);
     }
 }
 
@@ -205,7 +211,7 @@ fn a_backup_has_settings_but_not_the_identity_of_the_cluster() {
     let names = |namespaces| {
         contents::objects(&state, &namespaces)
             .iter()
-            .map(|one| &*one.key().name)
+            .map(|object| &*object.key().name)
             .collect::<Vec<_>>()
     };
     assert_eq!(names([].into()), [NAMESPACE, "mine", "skiff-s3"]);
@@ -251,7 +257,7 @@ fn a_claim_stays_in_the_catalogue_through_runs_that_lack_it() {
     }
     let found = points::in_namespace(&world.state, "");
     let found: Vec<_> =
-        found.iter().map(|one| (&*one.claim, Millis::parse(&one.taken).unwrap())).collect();
+        found.iter().map(|point| (&*point.claim, Millis::parse(&point.taken).unwrap())).collect();
     assert_eq!(found, [("a", minute(1)), ("b", minute(0))]);
 
     world.change(&status_key("s"), |secret| secret["data"]["status"] = "AAAA".into());

@@ -43,8 +43,8 @@ pub enum What {
 impl Unsaved {
     fn new(key: &Key, what: What, name: &str) -> Self {
         // A snapshot's label cannot hold a comma.
-        let plain = |one: char| {
-            if one == ',' || one.is_control() { '?' } else { one }
+        let plain = |character: char| {
+            if character == ',' || character.is_control() { '?' } else { character }
         };
         Self {
             namespace: key.namespace.to_string(),
@@ -143,11 +143,11 @@ mod tests {
             of(&Key::new(Kind::Pod, "default", name), &pod, "", &loaded)
         };
         let all = found("p", json!({}));
-        let kinds: Vec<_> = all.iter().map(|one| one.what).collect();
+        let kinds: Vec<_> = all.iter().map(|unsaved| unsaved.what).collect();
         assert_eq!(kinds, [What::Image, What::HostPath, What::Nfs]);
-        for one in &all {
-            assert!(!one.label().contains(','));
-            assert_eq!(Unsaved::from_label(&one.label()).as_ref(), Some(one));
+        for unsaved in &all {
+            assert!(!unsaved.label().contains(','));
+            assert_eq!(Unsaved::from_label(&unsaved.label()).as_ref(), Some(unsaved));
         }
         assert_eq!(found("q", json!({INCLUDE: "false"})).len(), 1);
     }

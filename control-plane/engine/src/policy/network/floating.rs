@@ -89,8 +89,9 @@ impl Pool {
     pub fn parse(text: &str) -> Result<Self, String> {
         let parts = text.split([',', '\n']).map(str::trim).filter(|part| !part.is_empty());
         let ranges = parts.map(parse_range).collect::<Result<Vec<_>, _>>()?;
-        let sizes =
-            ranges.iter().map(|one| u64::from(one.end().to_bits() - one.start().to_bits()) + 1);
+        let sizes = ranges
+            .iter()
+            .map(|range| u64::from(range.end().to_bits() - range.start().to_bits()) + 1);
         match sizes.sum::<u64>() {
             0 => Err("must list addresses, such as 192.0.2.10-192.0.2.19".to_owned()),
             1..=POOL_SIZE_MAX => Ok(Self(ranges)),
@@ -110,7 +111,7 @@ impl Pool {
         self.0.iter().flat_map(|range| {
             let is_single = range.start() == range.end();
             let all = range.clone();
-            all.filter(move |one| is_single || !matches!(one.octets(), [.., 0 | 255]))
+            all.filter(move |address| is_single || !matches!(address.octets(), [.., 0 | 255]))
         })
     }
 }
@@ -179,7 +180,7 @@ mod tests {
         for (name, text, expected) in cases {
             match (Pool::parse(text), expected) {
                 (Ok(pool), Ok(ends)) => {
-                    let all = pool.addresses().map(|one| one.octets()[3].to_string());
+                    let all = pool.addresses().map(|address| address.octets()[3].to_string());
                     assert_eq!(all.collect::<Vec<_>>().join(" "), ends, "{name}");
                 }
                 (Err(why), Err(words)) => assert!(why.contains(words), "{name}: {why}"),

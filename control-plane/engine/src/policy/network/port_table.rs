@@ -132,7 +132,8 @@ impl<'a> PortTable<'a> {
             table.add_servers(servers);
         }
         for service in state.list(Kind::Service, None) {
-            let has_node_ports = service.service().is_some_and(|one| !one.node_ports.is_empty());
+            let has_node_ports =
+                service.service().is_some_and(|service| !service.node_ports.is_empty());
             if has_node_ports || service.has_balancer() {
                 table.add_service(service);
             }
@@ -145,7 +146,7 @@ impl<'a> PortTable<'a> {
             for address in subset.addresses.into_iter().flatten() {
                 let ports = subset.ports.iter().flatten();
                 let entries =
-                    ports.filter_map(|one| Entry::new(one.port, TCP, Holder::Skiff("API")));
+                    ports.filter_map(|port| Entry::new(port.port, TCP, Holder::Skiff("API")));
                 self.by_address.entry(address.ip).or_default().extend(entries);
             }
         }
@@ -156,14 +157,14 @@ impl<'a> PortTable<'a> {
         let entry = |number, protocol: &str| {
             Entry::new(number, protocol, Holder::Object(service.key().clone()))
         };
-        let node_ports = spec.ports.iter().filter_map(|one| entry(one.node_port, &one.protocol));
+        let node_ports = spec.ports.iter().filter_map(|port| entry(port.node_port, &port.protocol));
         self.everywhere.extend(node_ports);
         if metadata.annotations.contains_key(published::COPY) {
             return;
         }
         for served in status.load_balancer.ingress.into_iter().flatten() {
             let ports = served.ports.iter().flatten();
-            let entries = ports.filter_map(|one| entry(one.port, &one.protocol));
+            let entries = ports.filter_map(|port| entry(port.port, &port.protocol));
             let address = served.ip.unwrap_or_default();
             self.by_address.entry(address).or_default().extend(entries);
         }
@@ -181,8 +182,11 @@ impl<'a> PortTable<'a> {
     ) -> Option<(u16, Holder)> {
         let node: Fields = parse(self.state.get(&Key::cluster(Kind::Node, node))?);
         let own = agents_ports(&node.metadata);
-        let at_addresses =
-            node.status.addresses.iter().filter_map(|one| self.by_address.get(&one.address));
+        let at_addresses = node
+            .status
+            .addresses
+            .iter()
+            .filter_map(|address| self.by_address.get(&address.address));
         let mut entries = own.iter().chain(&self.everywhere).chain(at_addresses.flatten());
         let found = entries.find(|entry| {
             let collides = |port: &HostPort| match &entry.holder {
@@ -209,19 +213,19 @@ impl<'a> PortTable<'a> {
 
     fn selects(&self, service: &Key, namespace: &str, labels: &Labels) -> bool {
         let view = self.state.get(service).and_then(Object::service);
-        let selector = view.map(|view| &view.selector).filter(|one| !one.is_empty());
-        *service.namespace == *namespace && selector.is_some_and(|one| labels.contains(one))
+        let selector = view.map(|view| &view.selector).filter(|labels| !labels.is_empty());
+        *service.namespace == *namespace && selector.is_some_and(|other| labels.contains(other))
     }
 
     /// The numbers that a Service cannot get as node ports, because something else has them on some node.
     pub(super) fn numbers_without(&self, service: &Key) -> BTreeSet<u16> {
         let own = Holder::Object(service.clone());
-        let others = self.by_address.values().flatten().filter(|one| one.holder != own);
+        let others = self.by_address.values().flatten().filter(|entry| entry.holder != own);
         let nodes = self.state.list(Kind::Node, None).map(parse::<Fields>);
         let of_agents = nodes.flat_map(|node| agents_ports(&node.metadata));
         let pods = self.state.list(Kind::Pod, None).flat_map(host_ports);
-        let mut numbers: BTreeSet<_> = others.map(|one| one.port.number).collect();
-        numbers.extend(of_agents.map(|one| one.port.number));
+        let mut numbers: BTreeSet<_> = others.map(|entry| entry.port.number).collect();
+        numbers.extend(of_agents.map(|entry| entry.port.number));
         numbers.extend(pods.filter(|port| is_public(port)).map(|port| port.number));
         numbers
     }

@@ -22,13 +22,13 @@ const GANG_BINDINGS_MAX: usize = 128;
 impl Pass<'_> {
     /// Binds pods independently of each other.
     pub(super) fn bind_each(&mut self, placed: Vec<Placement>) {
-        for one in placed {
-            if one.claims.is_empty() {
-                let node = self.cluster.node(one.slot).name.clone();
-                self.decisions.bindings.push((one.pod.object, node));
+        for placement in placed {
+            if placement.claims.is_empty() {
+                let node = self.cluster.node(placement.slot).name.clone();
+                self.decisions.bindings.push((placement.pod.object, node));
                 self.cluster.queue.wake_dependents();
             } else {
-                self.bind_together(&[one], None);
+                self.bind_together(&[placement], None);
             }
         }
     }
@@ -38,16 +38,17 @@ impl Pass<'_> {
         let (mut writes, mut claims) = (Vec::new(), BTreeSet::new());
         let needed = gang.map_or(0, |gang| gang.needed);
         let mut binder = writes::Binder::default();
-        for one in placed.iter().take(needed.max(GANG_BINDINGS_MAX)) {
-            let node = &self.cluster.node(one.slot).name;
-            let binding = binder.bind(self.snapshot.state, &one.pod.object, node, self.stamper);
+        for placement in placed.iter().take(needed.max(GANG_BINDINGS_MAX)) {
+            let node = &self.cluster.node(placement.slot).name;
+            let binding =
+                binder.bind(self.snapshot.state, &placement.pod.object, node, self.stamper);
             writes.extend(binding.into_iter().flatten());
-            let new = one.claims.iter().filter(|claim| claims.insert(claim.key().clone()));
+            let new = placement.claims.iter().filter(|claim| claims.insert(claim.key().clone()));
             writes.extend(new.map(|claim| writes::select(claim, node)));
         }
         writes.extend(gang.map(|gang| gang.scheduled(self.stamper.at())));
         let group = writes.into_iter().reduce(Write::and);
-        let pods = placed.iter().map(|one| &one.pod);
+        let pods = placed.iter().map(|placement| &placement.pod);
         if is_too_large(group.as_ref()) {
             if let Some(gang) = gang {
                 self.report(gang, TOO_LARGE);
@@ -83,8 +84,8 @@ impl Pass<'_> {
         for (victim, slot) in &victims {
             // Identify the preempting pod by UID, not by name, so that the Event reveals nothing about another
             // namespace.
-            let by = nominations.iter().find(|one| one.slot == *slot);
-            let by = by.map_or("", |one| one.pod.object.meta().uid.as_str());
+            let by = nominations.iter().find(|nomination| nomination.slot == *slot);
+            let by = by.map_or("", |nomination| nomination.pod.object.meta().uid.as_str());
             let node = &self.cluster.node(*slot).name;
             let message = format!("Preempted by pod {by} on node {node}");
             let note = writes::note(&victim.object, "Preempted", &message);
@@ -97,8 +98,10 @@ impl Pass<'_> {
             return self.withdraw(&nominations, &victims, Some(TOO_LARGE));
         }
         if let Some(group) = group {
-            let pods =
-                nominations.iter().map(|one| &one.pod).chain(victims.iter().map(|(pod, _)| pod));
+            let pods = nominations
+                .iter()
+                .map(|nomination| &nomination.pod)
+                .chain(victims.iter().map(|(pod, _)| pod));
             self.cluster.unconfirmed.extend(pods.map(|pod| pod.key().clone()));
             self.decisions.others.push(group);
             self.victims += victims.len();
@@ -123,8 +126,8 @@ impl Pass<'_> {
         for (victim, slot) in victims {
             self.cluster.place(victim, *slot, Presence::Bound);
         }
-        for one in nominations {
-            self.refuse([&one.pod], why.unwrap_or(&one.why));
+        for nomination in nominations {
+            self.refuse([&nomination.pod], why.unwrap_or(&nomination.why));
         }
     }
 

@@ -41,7 +41,7 @@ fn each_node_names_the_term_that_it_breaks() {
         e app=x far=w:z on=n4";
     let world = World::new(nodes, pods);
     let verdicts = explain(&world.state, world.get(Kind::Pod, "a")).unwrap();
-    let reasons: Vec<_> = verdicts.into_iter().flat_map(|one| one.unfit).collect();
+    let reasons: Vec<_> = verdicts.into_iter().flat_map(|verdict| verdict.unfit).collect();
     assert_eq!(
         format!("{reasons:?}"),
         "[Spread, PodAffinity, PodAntiAffinity, OthersAntiAffinity, SpreadLabel]"

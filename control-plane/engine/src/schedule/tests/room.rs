@@ -29,8 +29,8 @@ fn a_port_is_taken_at_its_address() {
         ("0.0.0.0", "10.0.0.1", "?"),
         ("fd00::1", "::", "?"),
     ];
-    for (one, other, node) in cases {
-        let pods = format!("a port=80@{one} on=n1, b port=80@{other}");
+    for (first, other, node) in cases {
+        let pods = format!("a port=80@{first} on=n1, b port=80@{other}");
         assert_eq!(placed(&mut state("n1", &pods)), format!("a→n1 b→{node}"), "{pods}");
     }
 }

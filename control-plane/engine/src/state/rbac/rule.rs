@@ -76,7 +76,7 @@ impl Rule {
     /// Whether the rule allows an action.
     #[must_use]
     pub fn allows(&self, action: &Action<'_>) -> bool {
-        let has = |words: &[String], word| words.iter().any(|one| one == "*" || one == word);
+        let has = |words: &[String], word| words.iter().any(|other| other == "*" || other == word);
         if !has(&self.verbs, action.verb) {
             return false;
         }
@@ -85,10 +85,10 @@ impl Rule {
                 url == path || (url.ends_with('*') && path.starts_with(url.trim_end_matches('*')))
             });
         }
-        let is_resource = |one: &String| match action.subresource {
-            _ if one == "*" => true,
-            "" => one == action.resource,
-            wanted => one
+        let is_resource = |resource: &String| match action.subresource {
+            _ if resource == "*" => true,
+            "" => resource == action.resource,
+            wanted => resource
                 .split_once('/')
                 .is_some_and(|(of, part)| part == wanted && (of == "*" || of == action.resource)),
         };

@@ -153,7 +153,7 @@ proptest! {
         for (object, chance) in changes {
             if chance == 0 { state.remove(object.key()) } else { state.insert(object) };
         }
-        let objects: Vec<_> = state.objects().map(|one| (one.kind(), one.to_value())).collect();
+        let objects: Vec<_> = state.objects().map(|stored| (stored.kind(), stored.to_value())).collect();
         let groups: Vec<String> = groups.into_iter().map(String::from).collect();
         let who = Subject { user, groups: &groups };
         for (namespace, action) in requests() {
@@ -165,7 +165,7 @@ proptest! {
     #[test]
     fn a_write_gives_others_only_what_its_writer_has(objects in vec(object(), 0..20), new in object()) {
         let state = State::restore(Default::default(), objects);
-        let all: Vec<_> = state.objects().map(|one| (one.kind(), one.to_value())).collect();
+        let all: Vec<_> = state.objects().map(|stored| (stored.kind(), stored.to_value())).collect();
         let (value, home) = (new.to_value(), &*new.key().namespace);
         let is_role = matches!(new.kind(), Kind::Role | Kind::ClusterRole);
         let (verb, of, name) = if is_role {
@@ -195,7 +195,7 @@ proptest! {
             let mut after = before.clone();
             after.insert(new);
             for (namespace, action) in requests() {
-                let [was, is] = [policy, after.policy()].map(|one| one.allows(who, namespace, &action).is_some());
+                let [was, is] = [policy, after.policy()].map(|rules| rules.allows(who, namespace, &action).is_some());
                 prop_assert!(was || !is, "{:?} in {:?}", action, namespace);
             }
         }
@@ -282,7 +282,7 @@ fn bind_and_escalate_each_allow_one_thing() {
             [role("own", &held), binding("own"), role("one", &pods)],
         );
         let found = [binding("one"), role("new", &pods)]
-            .map(|one| escalation(state.policy(), ANN, None, &one).is_ok());
+            .map(|object| escalation(state.policy(), ANN, None, &object).is_ok());
         assert_eq!(found, expected, "{held}");
     }
 }

@@ -101,14 +101,14 @@ fn risky_recoveries_need_force() {
 
 #[test]
 fn inconsistent_reports_are_refused() {
-    let one = survivor(1, 3, 100);
+    let candidate = survivor(1, 3, 100);
     let other = Survivor { cluster: "another".into(), ..survivor(2, 3, 100) };
     let newer = Survivor { format: FORMAT + 1, ..survivor(2, 3, 100) };
     let cases = [
         (vec![], JudgeError::NoSurvivor),
-        (vec![one.clone(), one.clone()], JudgeError::Twice { id: 1 }),
-        (vec![one.clone(), other], JudgeError::Clusters { ids: (1, 2) }),
-        (vec![one, newer], JudgeError::Format { id: 2 }),
+        (vec![candidate.clone(), candidate.clone()], JudgeError::Twice { id: 1 }),
+        (vec![candidate.clone(), other], JudgeError::Clusters { ids: (1, 2) }),
+        (vec![candidate, newer], JudgeError::Format { id: 2 }),
     ];
     for (survivors, expected) in cases {
         assert_eq!(judge(&survivors, 0), Err(expected));

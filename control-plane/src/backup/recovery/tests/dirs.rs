@@ -82,10 +82,10 @@ fn a_cluster_is_restored_from_a_file_with_its_identity() {
 
 #[test]
 fn keys_of_another_ca_are_refused_before_anything_is_written() {
-    let (one, other) = (old(false), old(false));
+    let (first, other) = (old(false), old(false));
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("new");
-    let own = read_keys(&one.dir.path().join("pki")).unwrap();
+    let own = read_keys(&first.dir.path().join("pki")).unwrap();
     let foreign = read_keys(&other.dir.path().join("pki")).unwrap();
     let mixed = Keys { ca_key: foreign.ca_key.clone(), ..own.clone() };
     let broken = Keys { ca_key: "none".into(), ..own.clone() };
@@ -95,11 +95,11 @@ fn keys_of_another_ca_are_refused_before_anything_is_written() {
         (broken, "cannot use this CA: ca.key holds no private key"),
     ];
     for (keys, expected) in cases {
-        let err = restored(&target, read(&one.backup), Some(&keys)).unwrap_err();
+        let err = restored(&target, read(&first.backup), Some(&keys)).unwrap_err();
         assert_eq!(err.to_string(), expected);
         assert!(!target.exists());
     }
-    restored(&target, read(&one.backup), Some(&own)).unwrap();
+    restored(&target, read(&first.backup), Some(&own)).unwrap();
 }
 
 #[test]

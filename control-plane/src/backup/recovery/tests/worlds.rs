@@ -158,7 +158,7 @@ fn objects_keep_their_revisions_and_the_state_moves_beyond_all_that_were_seen() 
     restore(&mut world.config(), before.clone(), MARGIN).unwrap();
     run(async {
         let state = world.open().state();
-        for object in before.state.objects().filter(|one| *one.key() != members::key()) {
+        for object in before.state.objects().filter(|object| *object.key() != members::key()) {
             assert_eq!(state.get(object.key()).unwrap().revision(), object.revision());
         }
         let list = state.get(&members::key()).unwrap();

@@ -50,8 +50,8 @@ fn router(store: &Store, applied: &Applied) -> Router {
 
 /// Test fixture: two servers and the revision that each one's gateway has applied. Requests go to server 1.
 struct Fixture {
-    one: Half,
-    two: Half,
+    first: Half,
+    second: Half,
     nodes: Nodes,
     stores: [Store; 2],
     router: Router,
@@ -65,15 +65,15 @@ impl Fixture {
         // Server 2 needs no peers, because it is only queried about its own gateway.
         let nobody = Peers::new(2, tls, watch::channel(Arc::default()).1);
         let asked = Applied::new(stores[1].clone(), Nodes::default(), nobody);
-        let (one, two) = two(router(&stores[1], &asked)).await;
-        until_received(&one, &two, 1).await;
+        let (first, second) = two(router(&stores[1], &asked)).await;
+        until_received(&first, &second, 1).await;
         let nodes = Nodes::default();
-        let applied = Applied::new(stores[0].clone(), nodes.clone(), one.peers.clone());
+        let applied = Applied::new(stores[0].clone(), nodes.clone(), first.peers.clone());
         Self {
             router: router(&stores[0], &applied),
             gateways: [applied.gateway(), asked.gateway()],
-            one,
-            two,
+            first,
+            second,
             nodes,
             stores,
         }
@@ -104,8 +104,8 @@ impl Fixture {
 
     async fn end(self) {
         drop(self.router);
-        self.one.end().await;
-        self.two.end().await;
+        self.first.end().await;
+        self.second.end().await;
         for store in self.stores {
             store.shutdown().await;
         }
@@ -169,12 +169,12 @@ async fn each_is_waited_for_until_it_has_caught_up() {
 async fn an_unresponsive_server_is_waited_for_but_a_gone_one_is_not() {
     let fixture = Fixture::start().await;
     fixture.at([5, 5]);
-    fixture.two.gate.freeze(true);
+    fixture.second.gate.freeze(true);
     let silent = fixture.ask(ALL, Duration::from_millis(200)).await;
     assert_eq!(silent, ["server s2"], "nothing is known of it");
-    fixture.two.gate.freeze(false);
+    fixture.second.gate.freeze(false);
     fixture.at([5, 4]);
-    fixture.two.gate.shut();
+    fixture.second.gate.shut();
     assert_eq!(fixture.ask(ALL, LONG).await, [""; 0]);
     fixture.end().await;
 }

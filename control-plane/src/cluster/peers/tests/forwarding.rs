@@ -38,19 +38,19 @@ async fn text_of(response: Response) -> String {
     String::from_utf8(body.to_vec()).unwrap()
 }
 
-fn has_stream(one: &Half) -> bool {
-    let link = lock(&one.peers.0.links).get(&2).cloned();
+fn has_stream(half: &Half) -> bool {
+    let link = lock(&half.peers.0.links).get(&2).cloned();
     link.is_some_and(|link| link.forwarding.is_open())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_writes_at_once_are_each_answered() {
-    let (one, two) = two(router(&Arc::default())).await;
-    until_received(&one, &two, 1).await;
+    let (first, second) = two(router(&Arc::default())).await;
+    until_received(&first, &second, 1).await;
     let asked = (0..500).map(|number| {
         let len = if number % 50 == 0 { 70_000 } else { number };
         let body = format!("{number}:{}", "x".repeat(len));
-        let sent = one.peers.forward(2, write(WRITE, body.clone()));
+        let sent = first.peers.forward(2, write(WRITE, body.clone()));
         async move { (sent.await.unwrap(), body) }
     });
     for (response, body) in join_all(asked).await {
@@ -58,50 +58,50 @@ async fn many_writes_at_once_are_each_answered() {
         assert_eq!(response.headers()["warning"], "299 - \"a\"");
         assert_eq!(text_of(response).await, format!("POST eve true {body}"));
     }
-    assert!(has_stream(&one));
-    one.end().await;
-    two.end().await;
+    assert!(has_stream(&first));
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_headers_bypass_the_shared_stream() {
-    let (one, two) = two(router(&Arc::default())).await;
-    until_received(&one, &two, 1).await;
+    let (first, second) = two(router(&Arc::default())).await;
+    until_received(&first, &second, 1).await;
     let mut request = write(WRITE, "body");
     let long = "x".repeat(140 << 10);
     request.headers_mut().insert("x-long", long.parse().unwrap());
-    let response = one.peers.forward(2, request).await.unwrap();
+    let response = first.peers.forward(2, request).await.unwrap();
     assert_eq!(text_of(response).await, "POST eve true body");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_on_a_broken_stream_are_lost_and_the_next_stream_works() {
     let arrived = Arc::new(tokio::sync::Notify::new());
-    let (one, two) = two(router(&arrived)).await;
-    until_received(&one, &two, 1).await;
-    let target = two.gate.target();
+    let (first, second) = two(router(&arrived)).await;
+    until_received(&first, &second, 1).await;
+    let target = second.gate.target();
     let cut = async {
         arrived.notified().await;
-        two.gate.shut();
+        second.gate.shut();
     };
-    let (lost, ()) = tokio::join!(one.peers.forward(2, write(NEVER, "")), cut);
+    let (lost, ()) = tokio::join!(first.peers.forward(2, write(NEVER, "")), cut);
     assert!(matches!(lost, Err(ForwardError::Lost { member: 2, .. })));
-    let unsent = one.peers.forward(2, write(WRITE, "")).await;
+    let unsent = first.peers.forward(2, write(WRITE, "")).await;
     let unreachable = matches!(unsent, Err(ForwardError::Unreachable { member: 2, .. }));
     assert!(unreachable, "{unsent:?}");
-    two.gate.open(target);
-    until_answered(&one).await;
-    one.end().await;
-    two.end().await;
+    second.gate.open(target);
+    until_answered(&first).await;
+    first.end().await;
+    second.end().await;
 }
 
 /// Waits until a write forwarded to server 2 succeeds.
-async fn until_answered(one: &Half) {
+async fn until_answered(half: &Half) {
     let mut looks = tokio::time::interval(Duration::from_millis(20));
     let ask = async {
-        while one.peers.forward(2, write(WRITE, "")).await.is_err() {
+        while half.peers.forward(2, write(WRITE, "")).await.is_err() {
             looks.tick().await;
         }
     };
@@ -112,18 +112,18 @@ async fn until_answered(one: &Half) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_nobody_waits_for_is_forgotten() {
     let arrived = Arc::new(tokio::sync::Notify::new());
-    let (one, two) = two(router(&arrived)).await;
-    until_received(&one, &two, 1).await;
-    let asked = one.peers.forward(2, write(NEVER, ""));
+    let (first, second) = two(router(&arrived)).await;
+    until_received(&first, &second, 1).await;
+    let asked = first.peers.forward(2, write(NEVER, ""));
     tokio::select! {
         _ = asked => panic!("it never answers"),
         () = arrived.notified() => {}
     }
-    let link = lock(&one.peers.0.links).get(&2).cloned().unwrap();
+    let link = lock(&first.peers.0.links).get(&2).cloned().unwrap();
     assert_eq!(link.forwarding.waiting(), 0);
-    until_answered(&one).await;
-    one.end().await;
-    two.end().await;
+    until_answered(&first).await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,13 +139,13 @@ async fn a_server_that_stops_answers_what_it_took() {
             "done"
         }),
     );
-    let (one, two) = two(router).await;
-    until_received(&one, &two, 1).await;
-    let asked = one.peers.forward(2, write("/api/v1/namespaces/slow/configmaps", ""));
+    let (first, second) = two(router).await;
+    until_received(&first, &second, 1).await;
+    let asked = first.peers.forward(2, write("/api/v1/namespaces/slow/configmaps", ""));
     let late = async {
         arrived.notified().await;
-        two.peers.0.stop.cancel();
-        let late = one.peers.forward(2, write(WRITE, ""));
+        second.peers.0.stop.cancel();
+        let late = first.peers.forward(2, write(WRITE, ""));
         let (late, ()) = tokio::join!(late, async { slow.notify_one() });
         late
     };
@@ -153,39 +153,39 @@ async fn a_server_that_stops_answers_what_it_took() {
     assert_eq!(text_of(answered.unwrap()).await, "done");
     let lost = matches!(late, Err(ForwardError::Lost { .. }));
     assert!(!lost, "{late:?}");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_server_s_writes_have_no_effect() {
-    let (one, two) = two(router(&Arc::default())).await;
-    lock(&two.fake.status).leader = Some(2);
-    until_received(&one, &two, 1).await;
-    until_answered(&one).await;
-    two.listed.send_replace(list(&[(2, &two)]));
-    until("the end of the lane", || !has_stream(&one)).await;
-    let refused = one.peers.forward(2, write(WRITE, "")).await;
+    let (first, second) = two(router(&Arc::default())).await;
+    lock(&second.fake.status).leader = Some(2);
+    until_received(&first, &second, 1).await;
+    until_answered(&first).await;
+    second.listed.send_replace(list(&[(2, &second)]));
+    until("the end of the lane", || !has_stream(&first)).await;
+    let refused = first.peers.forward(2, write(WRITE, "")).await;
     let unreachable = matches!(refused, Err(ForwardError::Unreachable { member: 2, .. }));
     assert!(unreachable, "{refused:?}");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_that_was_not_answered_when_its_server_stopped_is_lost() {
     let arrived = Arc::new(tokio::sync::Notify::new());
-    let (one, two) = two(router(&arrived)).await;
-    until_received(&one, &two, 1).await;
+    let (first, second) = two(router(&arrived)).await;
+    until_received(&first, &second, 1).await;
     let stop = async {
         arrived.notified().await;
-        two.peers.stop().await;
+        second.peers.stop().await;
     };
-    let (lost, ()) = tokio::join!(one.peers.forward(2, write(NEVER, "")), stop);
+    let (lost, ()) = tokio::join!(first.peers.forward(2, write(NEVER, "")), stop);
     let is_lost = matches!(lost, Err(ForwardError::Lost { member: 2, .. }));
     assert!(is_lost, "{lost:?}");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -201,15 +201,15 @@ async fn a_write_whose_handler_failed_is_never_reported_as_having_no_effect() {
             })
         }),
     );
-    let (one, two) = two(router).await;
-    until_received(&one, &two, 1).await;
+    let (first, second) = two(router).await;
+    until_received(&first, &second, 1).await;
     let stop = async {
         arrived.notified().await;
-        two.peers.stop().await;
+        second.peers.stop().await;
     };
-    let (lost, ()) = tokio::join!(one.peers.forward(2, write(WRITE, "")), stop);
+    let (lost, ()) = tokio::join!(first.peers.forward(2, write(WRITE, "")), stop);
     let is_lost = matches!(lost, Err(ForwardError::Lost { member: 2, .. }));
     assert!(is_lost, "{lost:?}");
-    one.end().await;
-    two.end().await;
+    first.end().await;
+    second.end().await;
 }

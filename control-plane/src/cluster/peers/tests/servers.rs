@@ -254,7 +254,7 @@ async fn broken_connections_heal_without_an_election() {
     for turn in 0..3 {
         // Wait for stable connections first. Repeated breaks increase the reconnect backoff until it exceeds the
         // election timeout.
-        let steady = || cluster.machines.iter().all(|one| one.gate.is_steady());
+        let steady = || cluster.machines.iter().all(|machine| machine.gate.is_steady());
         until("steady connections", steady).await;
         for machine in &cluster.machines {
             machine.gate.cut();

@@ -78,14 +78,14 @@ fn rows() -> Vec<Row> {
 }
 
 impl Row {
-    fn allows(&self, one: &Try) -> bool {
-        let fits = match one.owner {
+    fn allows(&self, other: &Try) -> bool {
+        let fits = match other.owner {
             _ if self.which.starts_with("all") => true,
             Owner::Own => self.which.starts_with("its own"),
             Owner::Served => self.who == "approved gateway",
             Owner::Others => false,
         };
-        fits && self.what.contains(&one.what) && self.how.iter().any(|how| how == one.how)
+        fits && self.what.contains(&other.what) && self.how.iter().any(|how| how == other.how)
     }
 }
 
@@ -307,24 +307,24 @@ impl Caller {
     }
 
     /// Sends the request and returns the status code. The body is not read, because some responses never end.
-    async fn ask(&mut self, one: &Try) -> u16 {
-        let patch = one.method == Method::PATCH;
+    async fn ask(&mut self, other: &Try) -> u16 {
+        let patch = other.method == Method::PATCH;
         let media = if patch { "application/merge-patch+json" } else { "application/json" };
         let mut request = Request::builder()
-            .method(&one.method)
-            .uri(format!("https://localhost{}", one.path))
+            .method(&other.method)
+            .uri(format!("https://localhost{}", other.path))
             .header("content-type", media);
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
         let state = self.store.state();
-        let sent = Object::from_value(one.body.clone()).ok();
+        let sent = Object::from_value(other.body.clone()).ok();
         // A PUT sends the stored object unchanged, because the server may have added fields to it.
         let stored = sent.and_then(|sent| state.get(sent.key()));
-        let body = match stored.filter(|_| one.method == Method::PUT) {
+        let body = match stored.filter(|_| other.method == Method::PUT) {
             Some(stored) => stored.to_value().to_string(),
-            None if one.body.is_null() => String::new(),
-            None => one.body.to_string(),
+            None if other.body.is_null() => String::new(),
+            None => other.body.to_string(),
         };
         let request = request.body(Full::new(Bytes::from(body))).unwrap();
         self.sender.ready().await.unwrap();
@@ -337,18 +337,18 @@ impl Caller {
         let mut wrong = Vec::new();
         let mut seen = BTreeSet::new();
         let kinds = Kind::all().flat_map(|kind| [tries_of_all(kind), tries_of_each(kind)].concat());
-        for one in kinds.chain(other_tries()) {
-            let code = self.ask(&one).await;
+        for kind in kinds.chain(other_tries()) {
+            let code = self.ask(&kind).await;
             if code == 405 {
                 continue;
             }
             let allowed = !matches!(code, 401 | 403);
-            let listed = rows.iter().any(|row| row.allows(&one));
+            let listed = rows.iter().any(|row| row.allows(&kind));
             if allowed {
-                seen.insert((one.how, one.what.clone()));
+                seen.insert((kind.how, kind.what.clone()));
             }
             if allowed != listed {
-                let Try { how, what, owner, path, .. } = one;
+                let Try { how, what, owner, path, .. } = kind;
                 wrong.push(format!("{how} {what} ({owner:?}, {path}): {code}, listed: {listed}"));
             }
         }

@@ -17,7 +17,7 @@ impl Node {
         let raft = &self.raw.raft;
         let is_check_due = raft.election_elapsed + 1 >= ELECTION_TICKS;
         if self.leads().is_some() && is_check_due {
-            let active = raft.prs().iter().filter(|(_, one)| one.recent_active);
+            let active = raft.prs().iter().filter(|(_, progress)| progress.recent_active);
             self.active_before_check = active.map(|(id, _)| *id).collect();
         }
         self.raw.tick();
@@ -64,8 +64,8 @@ mod tests {
             (0..ticks).for_each(|_| node.tick());
             let mut status = RaftStatus::default();
             node.fill_status(&mut status);
-            let active = status.followers.iter().filter(|one| one.active);
-            (active.map(|one| one.member).collect(), node.next_voter())
+            let active = status.followers.iter().filter(|follower| follower.active);
+            (active.map(|follower| follower.member).collect(), node.next_voter())
         };
         assert_eq!(after(ELECTION_TICKS), (vec![3], Some(3)));
         assert_eq!(after(GRACE_TICKS), (vec![], None), "it has fallen silent");

@@ -61,7 +61,7 @@ impl Wire {
             drop(
                 brakes
                     .get(own)
-                    .filter(|one| one.try_lock().is_err())
+                    .filter(|brake| brake.try_lock().is_err())
                     .map(tokio::sync::Mutex::blocking_lock),
             )
         };

@@ -105,8 +105,8 @@ async fn one_bad_server_costs_a_moment_and_only_once() {
         let client = client(&[bad, &live.server, &third.server], Writes::Once);
         let began = Instant::now();
         // Concurrent requests must not each wait for the bad server in turn.
-        let (one, two, three) = tokio::join!(create(&client), create(&client), create(&client));
-        for made in [one, two, three] {
+        let (first, two, three) = tokio::join!(create(&client), create(&client), create(&client));
+        for made in [first, two, three] {
             made.unwrap();
         }
         assert!(began.elapsed() < Duration::from_secs(seconds), "{name}");

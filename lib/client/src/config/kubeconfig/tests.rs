@@ -41,13 +41,13 @@ contexts:
   context: {cluster: dev}
 ";
 
-fn one() -> Kubeconfig {
+fn sample() -> Kubeconfig {
     Kubeconfig::parse(ONE, Path::new("/etc/skiff/config")).unwrap()
 }
 
 #[test]
 fn the_current_context_selects_the_server_and_user() {
-    let config = one().client_config(None).unwrap();
+    let config = sample().client_config(None).unwrap();
     assert_eq!(config.servers, ["https://10.0.0.1:6443".parse().unwrap()]);
     assert_eq!(config.namespace, "shop");
     assert!(matches!(config.trust, Trust::Anything));
@@ -70,7 +70,7 @@ fn kubeconfig_errors_are_specific() {
         ("plugin", "the kubeconfig's credential plugin \"false\" failed: exit status: 1"),
     ];
     for (context, expected) in cases {
-        let error = one().client_config(Some(context)).unwrap_err();
+        let error = sample().client_config(Some(context)).unwrap_err();
         assert_eq!(error.to_string(), expected);
     }
     let unseen = Kubeconfig::parse("contexts: [{name: 'dev '}, {}]", Path::new("config")).unwrap();
@@ -82,7 +82,7 @@ fn kubeconfig_errors_are_specific() {
 
 #[test]
 fn of_several_files_the_first_wins() {
-    let mut merged = one();
+    let mut merged = sample();
     merged.merge(Kubeconfig::parse(TWO, Path::new("two")).unwrap());
     assert_eq!(merged.client_config(None).unwrap().namespace, "shop");
     let other = merged.client_config(Some("other")).unwrap();
@@ -92,7 +92,7 @@ fn of_several_files_the_first_wins() {
 
 #[test]
 fn a_token_is_never_shown() {
-    let config = one().client_config(None).unwrap();
+    let config = sample().client_config(None).unwrap();
     assert!(!format!("{config:?}").contains("secret"));
 }
 
@@ -176,7 +176,7 @@ fn null_and_empty_fields_count_as_unset() {
     ];
     for text in empty {
         let mut merged = Kubeconfig::parse(text, Path::new("empty")).unwrap();
-        merged.merge(one());
+        merged.merge(sample());
         assert_eq!(merged.client_config(None).unwrap().namespace, "shop");
     }
     let text = "

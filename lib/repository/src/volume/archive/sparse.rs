@@ -66,7 +66,7 @@ impl Content<'_> {
 
     /// The number of bytes left to read.
     pub(super) fn size(&self) -> u64 {
-        self.extents.iter().map(|one| one.end - one.start).sum()
+        self.extents.iter().map(|range| range.end - range.start).sum()
     }
 
     /// Records the size and any holes in the file's header. Returns the blocks that go between the header and the content.

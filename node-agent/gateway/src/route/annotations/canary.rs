@@ -57,7 +57,7 @@ impl Parts {
             return Ok(BTreeMap::new());
         };
         let auto = auto.map(Arc::new);
-        let names: BTreeSet<_> = stable.iter().map(|one| &*one.service.name).collect();
+        let names: BTreeSet<_> = stable.iter().map(|backend| &*backend.service.name).collect();
         let mut found = BTreeMap::new();
         for part in text.split(',') {
             let (of, canary) = match (part.split_once('='), names.len(), names.first()) {

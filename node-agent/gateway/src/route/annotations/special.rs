@@ -156,7 +156,7 @@ impl Parts {
                 )?,
             });
         }
-        let redirect = |one: Redirect| one.to.map(|to| (one.code, to));
+        let redirect = |redirect: Redirect| redirect.to.map(|to| (redirect.code, to));
         extras.redirect = redirect(self.temporary).or_else(|| redirect(self.permanent));
         extras.cors = self.has_cors.then_some(self.cors);
         extras.session = self.has_session.then_some(self.session);

@@ -25,25 +25,26 @@ pub(super) struct Hosts {
 impl Hosts {
     pub(super) fn of(ingresses: &[Parsed<'_>]) -> Self {
         let mut hosts = Self::default();
-        for one in ingresses {
-            let namespace = || Arc::clone(&one.owner.namespace);
-            for rule in one.rules() {
-                if one.read.nginx.spreads_patterns && one.read.special.is_pattern(rule.path) {
+        for ingress in ingresses {
+            let namespace = || Arc::clone(&ingress.owner.namespace);
+            for rule in ingress.rules() {
+                if ingress.read.nginx.spreads_patterns && ingress.read.special.is_pattern(rule.path)
+                {
                     hosts.patterns.entry(rule.host.clone()).or_default().insert(namespace());
                 }
                 if rule.kind != PathKind::Exact {
                     hosts.prefixes.insert((rule.host, rule.path.to_owned()));
                 }
             }
-            if one.read.closes_hosts {
+            if ingress.read.closes_hosts {
                 let why = format!(
                     "the Ingress {} restricts access to this host in a way that is not supported",
-                    one.owner
+                    ingress.owner
                 );
-                let keys = one.hosts().into_iter().map(|host| (host, namespace()));
+                let keys = ingress.hosts().into_iter().map(|host| (host, namespace()));
                 hosts.closed.extend(keys.map(|key| (key, why.as_str().into())));
             }
-            let named = one.spec.tls.iter().flatten().flat_map(|tls| &tls.hosts).flatten();
+            let named = ingress.spec.tls.iter().flatten().flat_map(|tls| &tls.hosts).flatten();
             hosts.encrypted.extend(named.map(|host| host.to_ascii_lowercase()));
         }
         hosts

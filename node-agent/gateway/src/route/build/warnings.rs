@@ -17,19 +17,21 @@ const LENGTH_MAX: usize = 400;
 pub fn warnings(ingress: &Value, classes: &[Value]) -> IngressReview {
     let classes: Vec<IngressClass> =
         classes.iter().filter_map(|class| skiff_api::typed(class).ok()).collect();
-    let ingress = skiff_api::typed::<Ingress>(ingress).ok().filter(|one| is_ours(one, &classes));
-    let Some(one) = ingress.as_ref().and_then(|one| Parsed::read((one, IngressRef::of(one))))
+    let ingress =
+        skiff_api::typed::<Ingress>(ingress).ok().filter(|ingress| is_ours(ingress, &classes));
+    let Some(parsed) =
+        ingress.as_ref().and_then(|ingress| Parsed::read((ingress, IngressRef::of(ingress))))
     else {
         return IngressReview::default();
     };
-    let patterns = one.rules().filter(|rule| one.read.special.is_pattern(rule.path));
+    let patterns = parsed.rules().filter(|rule| parsed.read.special.is_pattern(rule.path));
     let paths = patterns.take(PATTERNS_MAX).filter_map(|rule| Pattern::parse(rule.path).err());
     let backend =
-        one.rules().chain(one.defaults()).find_map(|rule| backend("", rule.backend).err());
+        parsed.rules().chain(parsed.defaults()).find_map(|rule| backend("", rule.backend).err());
     let all =
-        one.read.faults.iter().cloned().chain(paths).chain(backend.map(|why| why.to_string()));
+        parsed.read.faults.iter().cloned().chain(paths).chain(backend.map(|why| why.to_string()));
     IngressReview {
         warnings: all.map(|text| text.chars().take(LENGTH_MAX).collect()).collect(),
-        is_refused: one.read.refused.is_some(),
+        is_refused: parsed.read.refused.is_some(),
     }
 }

@@ -56,14 +56,14 @@ impl Cors {
         let each = value
             .split(',')
             .map(str::trim)
-            .filter(|one| !one.is_empty())
-            .map(|one| Box::<str>::from(one.to_ascii_lowercase()));
-        let (valid, invalid): (Vec<_>, Vec<_>) = each.partition(|one| is_origin(one));
-        self.origins = valid.iter().all(|one| &**one != "*").then_some(valid);
+            .filter(|origin| !origin.is_empty())
+            .map(|origin| Box::<str>::from(origin.to_ascii_lowercase()));
+        let (valid, invalid): (Vec<_>, Vec<_>) = each.partition(|origin| is_origin(origin));
+        self.origins = valid.iter().all(|origin| &**origin != "*").then_some(valid);
         match invalid.first() {
             None => Ok(()),
-            Some(one) => {
-                Err(format!("{one:?} is skipped; expected an origin like https://a.example"))
+            Some(wrong) => {
+                Err(format!("{wrong:?} is skipped; expected an origin like https://a.example"))
             }
         }
     }
@@ -92,7 +92,7 @@ impl Cors {
                 // Without `Vary`, a cache could serve one origin's response to another.
                 added.insert(header::VARY, HeaderValue::from(header::ORIGIN));
                 origin
-                    .filter(|origin| allowed.iter().any(|one| origin_matches(one, origin)))
+                    .filter(|origin| allowed.iter().any(|pattern| origin_matches(pattern, origin)))
                     .cloned()
             }
         };

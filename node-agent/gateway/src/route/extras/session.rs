@@ -56,7 +56,7 @@ impl Session {
             "domain" => self.domain = Some(text()?),
             "samesite" => {
                 let known = ["Strict", "Lax", "None"];
-                let found = known.iter().find(|one| one.eq_ignore_ascii_case(value));
+                let found = known.iter().find(|name| name.eq_ignore_ascii_case(value));
                 let found = found.ok_or("must be Strict, Lax or None")?;
                 self.same_site = Some((*found).into());
             }

@@ -22,7 +22,7 @@ pub(super) fn split_first(text: &str) -> Option<Split> {
     })?;
     let (content, after) = split_at_closing(tail)?;
     let opens_group = |(at, c)| c == '(' && !content.split_at(at).1.starts_with("(?:");
-    let groups = operators(content).filter(|one| opens_group(*one)).count();
+    let groups = operators(content).filter(|operator| opens_group(*operator)).count();
     // At most one alternative of `(/|$)` matches at any position.
     let fixed = before.replace("(/|$)", "/").replace("(?:", "(");
     let is_fixed = operators(&fixed).all(|(_, c)| c != '|' && !QUANTIFIERS.contains(&c));

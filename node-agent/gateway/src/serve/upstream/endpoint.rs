@@ -131,7 +131,7 @@ impl Endpoint {
             let mut shared = lock(shared);
             shared.retain(Http2Connection::is_usable);
             // Streams fill the first connections first. Close the idle ones at the end, but keep one spare.
-            let idle = shared.iter().rev().take_while(|one| one.is_idle()).count();
+            let idle = shared.iter().rev().take_while(|connection| connection.is_idle()).count();
             let kept = shared.len() - idle.saturating_sub(1);
             let dropped = shared.split_off(kept);
             drop(shared);

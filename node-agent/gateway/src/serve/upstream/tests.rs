@@ -32,7 +32,7 @@ fn picking_from_retired_endpoints_fails_instead_of_looping() {
     for (name, upstream) in cases {
         let picked = upstream.pick((1, 0), None, None);
         assert_eq!(picked.unwrap_err(), BackendError::NoEndpoints, "{name}");
-        let open = upstream.endpoints(1).iter().map(|one| one.1).sum::<u32>();
+        let open = upstream.endpoints(1).iter().map(|endpoint| endpoint.1).sum::<u32>();
         assert_eq!(open, 0, "{name}: nobody is counted as served");
     }
 }

@@ -49,8 +49,9 @@ fn mtu(link: &LinkMessage) -> Option<u32> {
 pub(super) fn links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Vec<Link> {
     let links = links.iter().map(|link| {
         let index = link.header.index;
-        let here =
-            addresses.iter().filter(|one| one.header.index == index && !has_floating_label(one));
+        let here = addresses
+            .iter()
+            .filter(|message| message.header.index == index && !has_floating_label(message));
         Link {
             index,
             mtu: mtu(link).unwrap_or(crate::routes::MTU_DEFAULT),
@@ -69,7 +70,7 @@ pub(super) fn is_floating(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool
 
 fn has_floating_label(message: &AddressMessage) -> bool {
     message.attributes.iter().any(
-        |one| matches!(one, AddressAttribute::Label(label) if label.starts_with(FLOATING_LABEL)),
+        |attribute| matches!(attribute, AddressAttribute::Label(label) if label.starts_with(FLOATING_LABEL)),
     )
 }
 
@@ -116,9 +117,9 @@ pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option
         _ => None,
     });
     let local = local.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
-    let mut own = addresses.iter().filter(|one| one.header.index == link.header.index);
+    let mut own = addresses.iter().filter(|message| message.header.index == link.header.index);
     let address =
-        own.find_map(|one| address(one).filter(|(at, _)| at.is_ipv4() == local.is_ipv4()));
+        own.find_map(|message| address(message).filter(|(at, _)| at.is_ipv4() == local.is_ipv4()));
     Some(Device {
         name: name(link)?.to_owned(),
         vni: vni?,

@@ -91,7 +91,7 @@ impl Devices {
     /// [`WireguardError`] names the step that failed. The next call continues from there.
     pub async fn ensure(&self, tunnel: &Tunnel, key: &PrivateKey) -> Result<(), WireguardError> {
         self.remove(Some(&tunnel.name)).await?;
-        let device = match self.found.iter().find(|one| one.name == tunnel.name) {
+        let device = match self.found.iter().find(|device| device.name == tunnel.name) {
             Some(device) => device.clone(),
             None => self.create(&tunnel.name).await?,
         };
@@ -142,7 +142,7 @@ impl Devices {
         let all: Vec<AddressMessage> = all.try_collect().await?;
         let mut has_address = false;
         for message in all {
-            let found = message.attributes.iter().find_map(|one| match one {
+            let found = message.attributes.iter().find_map(|attribute| match attribute {
                 AddressAttribute::Address(found) => Some(*found),
                 _ => None,
             });
@@ -172,10 +172,10 @@ impl Devices {
         family.header.address_family = route.header.address_family;
         let all = self.netlink.route().get(family).execute();
         let all: Vec<RouteMessage> = all.try_collect().await.map_err(refused(STEP))?;
-        let exists = all.iter().any(|one| {
-            one.header.protocol == route.header.protocol
-                && one.header.destination_prefix_length == pods.prefix
-                && one.attributes.contains(&RouteAttribute::Oif(index))
+        let exists = all.iter().any(|message| {
+            message.header.protocol == route.header.protocol
+                && message.header.destination_prefix_length == pods.prefix
+                && message.attributes.contains(&RouteAttribute::Oif(index))
         });
         if exists {
             return Ok(());
@@ -207,7 +207,7 @@ async fn configure(device: &Device, key: &PrivateKey, peers: &Peers) -> io::Resu
 async fn list(netlink: &Handle, prefix: &str) -> Result<Vec<Device>, WireguardError> {
     let links = netlink.link().get().execute();
     let links: Vec<LinkMessage> = links.try_collect().await.map_err(refused("find"))?;
-    Ok(links.iter().map(device).filter(|one| one.name.starts_with(prefix)).collect())
+    Ok(links.iter().map(device).filter(|device| device.name.starts_with(prefix)).collect())
 }
 
 fn device(link: &LinkMessage) -> Device {

@@ -119,8 +119,8 @@ impl RuleBuilder<'_> {
     fn rule(&self, rule: &Rule, rules: &mut Vec<String>, pieces: &mut Fragment) {
         let peers = self.peers(rule, pieces);
         let mut ports = Vec::new();
-        for (number, one) in rule.ports.iter().enumerate() {
-            match one {
+        for (number, other) in rule.ports.iter().enumerate() {
+            match other {
                 Ports::All(of) => ports.push(format!("meta l4proto {} ", of.as_str())),
                 Ports::Range(of, first, last) if first == last => {
                     ports.push(format!("{} dport {first} ", of.as_str()));

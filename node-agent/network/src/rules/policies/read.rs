@@ -173,12 +173,16 @@ fn parse_policy(value: Value) -> Result<Policy, String> {
     let egress = spec.egress.unwrap_or_default();
     // Apply the admission default for `policyTypes` here too, because policies stored by older versions lack it.
     let about = |of: &str, otherwise: bool| {
-        if types.is_empty() { otherwise } else { types.iter().any(|one| one == of) }
+        if types.is_empty() { otherwise } else { types.iter().any(|other| other == of) }
     };
     let (has_ingress, has_egress) = (about("Ingress", true), about("Egress", !egress.is_empty()));
-    let ingress =
-        spec.ingress.unwrap_or_default().into_iter().map(|one| rule(one.from, one.ports)).collect();
-    let egress = egress.into_iter().map(|one| rule(one.to, one.ports)).collect();
+    let ingress = spec
+        .ingress
+        .unwrap_or_default()
+        .into_iter()
+        .map(|other| rule(other.from, other.ports))
+        .collect();
+    let egress = egress.into_iter().map(|other| rule(other.to, other.ports)).collect();
     let (ingress, egress): (Result<_, String>, Result<_, String>) = (ingress, egress);
     Ok(Policy {
         selects: selector(Some(&spec.pod_selector.unwrap_or_default()))?,

@@ -169,7 +169,7 @@ impl Checks {
         copies: &[(&str, &Image)],
         layer: fn(&Sectors) -> &[u64],
     ) -> Result<(), Violation> {
-        for ((one, ours), (other, theirs)) in copies.iter().zip(copies.iter().skip(1)) {
+        for ((name, ours), (other, theirs)) in copies.iter().zip(copies.iter().skip(1)) {
             let (ours, theirs) = (ours.sectors(), theirs.sectors());
             let pairs = layer(&ours)
                 .iter()
@@ -183,7 +183,7 @@ impl Checks {
                 if !is_in_flight {
                     return Err((
                         IDENTICAL,
-                        format!("sector {sector} is {ours:x} on {one} and {theirs:x} on {other}"),
+                        format!("sector {sector} is {ours:x} on {name} and {theirs:x} on {other}"),
                     ));
                 }
             }

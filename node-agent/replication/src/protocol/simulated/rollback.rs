@@ -97,7 +97,7 @@ impl Volume {
 
     /// Whether the node's copy still lacks what it has lost.
     pub(super) fn is_rolled_back(&self, node: usize) -> bool {
-        self.rollback.as_ref().is_some_and(|one| one.node == Some(node))
+        self.rollback.as_ref().is_some_and(|rollback| rollback.node == Some(node))
     }
 
     /// Whether a copy that has gone back in time is the primary of this placement.

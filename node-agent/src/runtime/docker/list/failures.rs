@@ -40,7 +40,7 @@ impl InspectFailures {
     /// Whether the container may be inspected now.
     pub(super) fn is_due(&self, listed: &Listed) -> bool {
         let all = self.lock();
-        let failure = all.get(&listed.id).filter(|one| one.phase == listed.phase);
+        let failure = all.get(&listed.id).filter(|failure| failure.phase == listed.phase);
         failure.is_none_or(|failure| failure.attempted_at.elapsed() >= RETRY_DELAY)
     }
 
@@ -48,7 +48,7 @@ impl InspectFailures {
     pub(super) fn record(&self, listed: &Listed, error: &RuntimeError) {
         let message: Arc<str> = Chain(error).to_string().into();
         let mut all = self.lock();
-        let before = all.get(&listed.id).filter(|one| one.phase == listed.phase);
+        let before = all.get(&listed.id).filter(|failure| failure.phase == listed.phase);
         if before.is_none() {
             tracing::warn!(id = %listed.id, error = %message, "cannot inspect container");
         }
@@ -69,7 +69,7 @@ impl InspectFailures {
     ) -> ContainerState {
         let created_at = listed.created_at;
         let all = self.lock();
-        let failure = all.get(&listed.id).filter(|one| one.phase == listed.phase);
+        let failure = all.get(&listed.id).filter(|failure| failure.phase == listed.phase);
         match (listed.phase, failure) {
             (Phase::Created, _) => ContainerState::Created,
             (Phase::Exited, Some(failure)) if failure.tries >= TRIES => ContainerState::Exited {

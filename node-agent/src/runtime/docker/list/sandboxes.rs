@@ -14,9 +14,9 @@ pub(super) fn of(summaries: &[ContainerSummary], boot: Option<&str>) -> Vec<Obse
     let mut all = BTreeMap::<SandboxId, ObservedSandbox>::new();
     // A container that holds its pod's namespaces overrides the deferred sandbox, which `docker container prune` may
     // even have removed.
-    let holders = summaries.iter().filter(|one| holds_namespaces(one));
-    let others = summaries.iter().filter(|one| !holds_namespaces(one));
-    for sandbox in holders.chain(others).filter_map(|one| sandbox(one, boot)) {
+    let holders = summaries.iter().filter(|summary| holds_namespaces(summary));
+    let others = summaries.iter().filter(|summary| !holds_namespaces(summary));
+    for sandbox in holders.chain(others).filter_map(|summary| sandbox(summary, boot)) {
         all.entry(sandbox.id.clone()).or_insert(sandbox);
     }
     all.into_values().collect()
@@ -98,8 +98,8 @@ mod tests {
         ];
         for (case, summaries, boot, expected) in cases {
             let found = of(&summaries, Some(boot));
-            assert!(found.iter().all(|one| &*one.id.0 == "box"), "{case}");
-            let state = found.first().map(|one| (one.running, one.ip));
+            assert!(found.iter().all(|sandbox| &*sandbox.id.0 == "box"), "{case}");
+            let state = found.first().map(|sandbox| (sandbox.running, sandbox.ip));
             assert_eq!(state, expected, "{case}");
         }
     }

@@ -55,9 +55,9 @@ fn refused() -> (u16, Value) {
 /// Lists the containers and formats their states, as in `a running 1000, b exited 255 lost`.
 async fn shown(docker: &Docker, details: &InspectionCache) -> String {
     let found = list(docker, &owner(), details).await.unwrap();
-    let show = |one: &ObservedContainer| {
-        let name = &one.container.name;
-        match &one.state {
+    let show = |container: &ObservedContainer| {
+        let name = &container.container.name;
+        match &container.state {
             ContainerState::Created => format!("{name} created"),
             ContainerState::Running { started_at } => format!("{name} running {}", started_at.0),
             ContainerState::Exited { code, error, .. } => format!("{name} exited {code} {error}"),

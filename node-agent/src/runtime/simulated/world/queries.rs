@@ -12,7 +12,8 @@ impl World {
         let IpAddr::V4(gateway) = self.subnet.gateway() else {
             return None;
         };
-        let taken: BTreeSet<IpAddr> = self.sandboxes.values().filter_map(|one| one.ip).collect();
+        let taken: BTreeSet<IpAddr> =
+            self.sandboxes.values().filter_map(|sandbox| sandbox.ip).collect();
         (gateway.to_bits().saturating_add(1)..)
             .map(|bits| IpAddr::V4(bits.into()))
             .take_while(|address| self.subnet.contains(*address))

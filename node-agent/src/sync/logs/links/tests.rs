@@ -20,7 +20,7 @@ fn wanted(runs: &[(&str, u32)]) -> Wanted {
 fn links_below(dir: &Path) -> Vec<String> {
     let pods = entries(&dir.join("pods")).flat_map(|pod| entries(&pod));
     let names = entries(&dir.join("containers"))
-        .chain(pods.flat_map(|one| entries(&one)))
+        .chain(pods.flat_map(|path| entries(&path)))
         .map(|path| path.strip_prefix(dir).unwrap().display().to_string());
     names.into_iter().collect::<BTreeSet<_>>().into_iter().collect()
 }

@@ -19,8 +19,8 @@ async fn labels_in_a_volume_follow_those_of_the_pod() {
     let rig = Rig::new(Images::All);
     let labelled = |value: &str| {
         let item = json!({"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}});
-        let one = json!({"path": "k", "fieldRef": {"fieldPath": "metadata.labels['k']"}});
-        let volumes = json!([{"name": "info", "downwardAPI": {"items": [item, one]}},
+        let single = json!({"path": "k", "fieldRef": {"fieldPath": "metadata.labels['k']"}});
+        let volumes = json!([{"name": "info", "downwardAPI": {"items": [item, single]}},
             {"name": "all", "projected": {"sources": [{"downwardAPI": {"items": [item]}}]}}]);
         let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
         pod["metadata"]["labels"] = json!({"k": value});

@@ -27,7 +27,7 @@ async fn exit_and_be_seen(rig: &Rig, code: i64) {
 
 async fn remove_newest(rig: &Rig) {
     let all = rig.sim.list().await.unwrap().containers;
-    let newest = all.iter().max_by_key(|one| one.container.attempt).unwrap();
+    let newest = all.iter().max_by_key(|container| container.container.attempt).unwrap();
     rig.sim.remove_container(&newest.id).await.unwrap();
 }
 

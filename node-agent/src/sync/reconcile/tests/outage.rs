@@ -21,7 +21,7 @@ async fn running(policy: &str) -> (Rig, Value) {
 
 fn why_unready(rig: &Rig) -> Value {
     let conditions = rig.status("web")["conditions"].take();
-    conditions.as_array().unwrap().iter().find(|one| one["type"] == "Ready").unwrap()["reason"]
+    conditions.as_array().unwrap().iter().find(|condition| condition["type"] == "Ready").unwrap()["reason"]
         .clone()
 }
 

@@ -30,7 +30,7 @@ fn mark(rig: &Rig) {
     rig.servers.change("web", |pod| {
         pod["metadata"]["resourceVersion"] = "2".into();
         let conditions = pod["status"]["conditions"].as_array_mut().unwrap();
-        let ready = conditions.iter_mut().find(|one| one["type"] == "Ready");
+        let ready = conditions.iter_mut().find(|condition| condition["type"] == "Ready");
         let ready = ready.unwrap();
         (ready["status"], ready["reason"]) = ("False".into(), "NodeNotReady".into());
     });

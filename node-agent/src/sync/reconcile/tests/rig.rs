@@ -112,10 +112,9 @@ fn merge(old: &mut Value, patch: &Value) {
         return;
     };
     let is_condition = |item: &Value| item.get("lastTransitionTime").is_some();
-    let kept =
-        old.as_array().into_iter().flatten().filter(|one| {
-            is_condition(one) && !items.iter().any(|item| item["type"] == one["type"])
-        });
+    let kept = old.as_array().into_iter().flatten().filter(|condition| {
+        is_condition(condition) && !items.iter().any(|item| item["type"] == condition["type"])
+    });
     let brought = items.iter().filter(|item| item.get("$patch").is_none());
     *old = kept.chain(brought).cloned().collect();
 }

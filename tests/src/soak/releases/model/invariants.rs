@@ -41,7 +41,7 @@ impl Case<'_> {
 
     fn production_has_its_name(&self) -> Check {
         let mut servers = self.seen.visits.iter().chain(&self.seen.answers).flatten();
-        if let Some(other) = servers.find(|one| one.namespace != Namespace::Production) {
+        if let Some(other) = servers.find(|server| server.namespace != Namespace::Production) {
             return Err(format!("production's name is answered by {other:?}"));
         }
         let strays = &self.seen.strays;
@@ -62,7 +62,7 @@ impl Case<'_> {
     fn migrations_run_once(&self) -> Check {
         let mut permitted = self.before.migrations.clone();
         let starts = self.seen.starts.iter();
-        for process in starts.filter(|one| one.role == Role::Migrate) {
+        for process in starts.filter(|start| start.role == Role::Migrate) {
             let key = (process.namespace, process.program.version);
             let left = permitted.entry(key).or_default();
             let again = || format!("{process:?} has started without a new release of its version");
@@ -107,7 +107,7 @@ impl Case<'_> {
 
     fn boots_slowly(&self) -> bool {
         let current = self.after.history.last();
-        current.is_some_and(|one| self.after.slow.contains(&one.web.version))
+        current.is_some_and(|release| self.after.slow.contains(&release.web.version))
     }
 
     /// The current release's program for a service, and what commands may have left.
@@ -133,7 +133,7 @@ impl Case<'_> {
             return Ok(());
         }
         let worker = self.permitted(self.after.current().worker);
-        require(seen.worker.is_some_and(|one| worker.contains(&one)), || {
+        require(seen.worker.is_some_and(|program| worker.contains(&program)), || {
             format!("the worker runs {:?}, not {worker:?}", seen.worker)
         })?;
         require(seen.lost_orders.is_some(), || "no list of orders".into())?;
@@ -147,8 +147,8 @@ impl Case<'_> {
         }
         let answer = &self.seen.clone;
         let mut servers = answer.iter().flatten();
-        let is_right = servers.any(|one| {
-            one.namespace == Namespace::Staging && self.intent.programs == [one.program]
+        let is_right = servers.any(|server| {
+            server.namespace == Namespace::Staging && self.intent.programs == [server.program]
         });
         require(is_right, || format!("the clone's name gets {answer:?}"))
     }
@@ -163,7 +163,7 @@ impl Case<'_> {
             || is_out(self.before)
             || is_out(self.after);
         let visits = &self.seen.visits;
-        let failures: Vec<_> = visits.iter().filter_map(|one| one.as_ref().err()).collect();
+        let failures: Vec<_> = visits.iter().filter_map(|visit| visit.as_ref().err()).collect();
         require(failures.is_empty() || is_excused, || {
             let count = failures.len();
             format!("{count} of {} requests failed: {}", visits.len(), failures[0])
@@ -174,9 +174,9 @@ impl Case<'_> {
         let step = self.intent.step;
         let endings = &self.report.endings;
         let entries = self.before.new_entries(record);
-        let outcomes: Vec<_> = entries.map(|one| one.outcome).collect();
-        let count = |outcome| outcomes.iter().filter(|one| **one == outcome).count();
-        let has_effect = |one: &&Ending| self.before.has_taken_effect(**one, record);
+        let outcomes: Vec<_> = entries.map(|entry| entry.outcome).collect();
+        let count = |outcome| outcomes.iter().filter(|other| **other == outcome).count();
+        let has_effect = |ending: &&Ending| self.before.has_taken_effect(**ending, record);
         let effective = endings.iter().filter(has_effect).count();
         let is_complete = outcomes.len() == endings.len()
             && (endings == &[Ending::Killed]
@@ -204,9 +204,9 @@ impl Case<'_> {
         require(record.state == state, || {
             format!("the record says {:?}, not {state:?}", record.state)
         })?;
-        let current = record.items.iter().find(|one| Some(one.number) == record.current);
+        let current = record.items.iter().find(|entry| Some(entry.number) == record.current);
         let version = self.after.current().web.version;
-        require(current.is_some_and(|one| one.source.version == Some(version)), || {
+        require(current.is_some_and(|entry| entry.source.version == Some(version)), || {
             format!("the current release is {current:?}, not one of {version:?}")
         })
     }
@@ -221,24 +221,25 @@ impl Case<'_> {
 
     fn status_says_what_is_wrong(&self, record: &Record) -> Check {
         let findings = &self.seen.status.findings;
-        let is_production = |one: &Finding| one.object.namespace == "production";
+        let is_production = |finding: &Finding| finding.object.namespace == "production";
         let is_unfinished = self.after.standing == Standing::Unfinished;
         let is_settled = !is_unfinished && self.after.repair.is_none();
-        let is_expected = |one: &Finding| {
-            let is_migration = one.object.name == MIGRATION && self.after.may_have_failed_migration;
+        let is_expected = |finding: &Finding| {
+            let is_migration =
+                finding.object.name == MIGRATION && self.after.may_have_failed_migration;
             // The lab has no upstream name server. Pods ask it for the name of a service that has no pod.
-            one.severity == "info"
-                || one.evidence.starts_with("UpstreamDNSDown")
-                || one.cause == UNFINISHED
-                || (is_production(one) && (is_migration || !is_settled))
+            finding.severity == "info"
+                || finding.evidence.starts_with("UpstreamDNSDown")
+                || finding.cause == UNFINISHED
+                || (is_production(finding) && (is_migration || !is_settled))
         };
-        if let Some(one) = findings.iter().find(|one| !is_expected(one)) {
-            let name = &one.object.name;
-            return Err(format!("status has {} {name}: {}", one.cause, one.evidence));
+        if let Some(finding) = findings.iter().find(|finding| !is_expected(finding)) {
+            let name = &finding.object.name;
+            return Err(format!("status has {} {name}: {}", finding.cause, finding.evidence));
         }
-        let mut own = findings.iter().filter(|one| is_production(one));
-        let is_reported = own.any(|one| one.cause == UNFINISHED);
-        let last = record.items.last().map(|one| one.outcome);
+        let mut own = findings.iter().filter(|finding| is_production(finding));
+        let is_reported = own.any(|finding| finding.cause == UNFINISHED);
+        let last = record.items.last().map(|entry| entry.outcome);
         let is_optional =
             self.after.is_uncertain() || (!is_unfinished && last == Some(Outcome::Interrupted));
         require(is_reported == is_unfinished || is_optional, || {

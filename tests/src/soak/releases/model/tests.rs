@@ -94,14 +94,14 @@ impl Script {
                 source: Source { commit: String::new(), version: Some(Version(version)) },
             });
         }
-        let is_good = |one: &&Entry| one.outcome == Outcome::Succeeded;
+        let is_good = |entry: &&Entry| entry.outcome == Outcome::Succeeded;
         let state = match (version, step == Step::HandEdit) {
             (0, _) => State::Down,
             (_, true) => State::Changed,
             (_, false) => State::Current,
         };
         Record {
-            current: self.entries.iter().rfind(is_good).map(|one| one.number),
+            current: self.entries.iter().rfind(is_good).map(|entry| entry.number),
             state,
             items: self.entries.clone(),
         }

@@ -72,7 +72,8 @@ pub(super) fn fields(mut objects: [Value; 2], is_stored: bool) -> Vec<String> {
 fn walk(path: &str, name: &str, kubernetes: &Value, skiff: &Value, lines: &mut Vec<String>) {
     let both = [kubernetes, skiff];
     if kubernetes == skiff
-        || (GENERATED.contains(&name) && both.iter().all(|one| !one.is_null() && *one != "None"))
+        || (GENERATED.contains(&name)
+            && both.iter().all(|value| !value.is_null() && *value != "None"))
     {
         return;
     }

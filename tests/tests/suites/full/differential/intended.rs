@@ -25,11 +25,15 @@ impl Intended {
 
     /// The index of the difference that explains a line of the report.
     pub(super) fn explaining(&self, line: &str) -> Option<usize> {
-        self.0.iter().position(|one| one.lines.iter().any(|pattern| matches(pattern, line)))
+        self.0
+            .iter()
+            .position(|difference| difference.lines.iter().any(|pattern| matches(pattern, line)))
     }
 
     pub(super) fn markdown(&self) -> String {
-        self.0.iter().fold(INTRODUCTION.to_owned(), |page, one| page + "\n- " + &one.text)
+        self.0
+            .iter()
+            .fold(INTRODUCTION.to_owned(), |page, difference| page + "\n- " + &difference.text)
     }
 }
 

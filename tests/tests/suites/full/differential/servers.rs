@@ -74,8 +74,13 @@ impl Servers {
             });
             let response = response.expect(path);
             let table = response.json();
-            let columns = list(&table["columnDefinitions"]).map(|one| {
-                format!("{} {} {}", text(&one["name"]), text(&one["type"]), one["priority"])
+            let columns = list(&table["columnDefinitions"]).map(|column| {
+                format!(
+                    "{} {} {}",
+                    text(&column["name"]),
+                    text(&column["type"]),
+                    column["priority"]
+                )
             });
             let body = json!({"kind": "Table", "columns": columns.collect::<Value>()});
             ApiResponse { body: body.to_string().into(), ..response }
@@ -97,11 +102,12 @@ impl Servers {
             let (spec, is_accepted) =
                 (&object["spec"], condition(&stored, "NamesAccepted") == "True");
             for version in
-                list(&spec["versions"]).filter(|one| is_accepted && one["served"] == true)
+                list(&spec["versions"]).filter(|version| is_accepted && version["served"] == true)
             {
                 let path = format!("/apis/{}/{}", text(&spec["group"]), text(&version["name"]));
                 client.wait_for(&path, |found| {
-                    list(&found["resources"]).any(|one| one["name"] == spec["names"]["plural"])
+                    list(&found["resources"])
+                        .any(|resource| resource["name"] == spec["names"]["plural"])
                 });
             }
         }
@@ -123,7 +129,7 @@ impl Servers {
         let is_beta = text(&object["kind"]).starts_with("MutatingAdmissionPolicy");
         let client = &mut self.clients[usize::from(is_beta)];
         let (prefix, resources) = client.resources(object["apiVersion"].as_str()?);
-        let resource = resources.iter().find(|one| one["kind"] == object["kind"])?;
+        let resource = resources.iter().find(|resource| resource["kind"] == object["kind"])?;
         let plural = text(&resource["name"]);
         Some(if resource["namespaced"] == true {
             format!("{prefix}/namespaces/{namespace}/{plural}")
@@ -138,7 +144,8 @@ impl Servers {
             .send(&Call::get("/apis/apiextensions.k8s.io/v1/customresourcedefinitions"))
             .json();
         let is_built_in = |group: &&Value| {
-            list(&definitions["items"]).all(|one| one["spec"]["group"] != group["name"])
+            list(&definitions["items"])
+                .all(|definition| definition["spec"]["group"] != group["name"])
         };
         let [kubernetes, skiff] = self.clients.each_mut().map(|client| {
             let groups = client.send(&Call::get("/apis")).json();
@@ -146,7 +153,7 @@ impl Servers {
             let versions = groups.map(|group| text(&group["preferredVersion"]["groupVersion"]));
             let resources =
                 versions.chain(["v1".into()]).flat_map(|version| client.resources(&version).1);
-            resources.map(|one| text(&one["kind"])).collect::<BTreeSet<_>>()
+            resources.map(|resource| text(&resource["kind"])).collect::<BTreeSet<_>>()
         });
         kubernetes.intersection(&skiff).cloned().collect()
     }
@@ -228,8 +235,10 @@ impl Client {
             return (prefix, Vec::new());
         }
         let found = self.send(&Call::get(&prefix)).json();
-        let is_stored = |one: &&Value| {
-            ["create", "list"].iter().all(|verb| list(&one["verbs"]).any(|known| known == verb))
+        let is_stored = |resource: &&Value| {
+            ["create", "list"]
+                .iter()
+                .all(|verb| list(&resource["verbs"]).any(|known| known == verb))
         };
         (prefix, list(&found["resources"]).filter(is_stored).cloned().collect())
     }

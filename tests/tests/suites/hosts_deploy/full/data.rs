@@ -179,7 +179,7 @@ fn a_drill_passes_only_if_a_new_cluster_gets_a_working_application() {
 
     let mut new = Developer::start(&[], 1);
     new.join(0..1);
-    let [from, to] = [&old, &new].map(|one| one.world.cluster.temp_dir().join("n0"));
+    let [from, to] = [&old, &new].map(|developer| developer.world.cluster.temp_dir().join("n0"));
     let restore = format!(
         "cp -a {}/repositories {}/; echo password >~/password
         from='--from node/n0 --password-file {}/../developer/password'

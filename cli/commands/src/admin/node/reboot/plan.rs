@@ -82,14 +82,14 @@ impl Snapshot {
         for node in left {
             self.check_agent(node)?;
             let mut obstacles = self.unsynced(node).chain(self.unmet_budgets(node));
-            let permanent = obstacles.find(|one| matches!(one, Obstacle::Permanent(_)));
+            let permanent = obstacles.find(|obstacle| matches!(obstacle, Obstacle::Permanent(_)));
             permanent.map_or(Ok(()), Err)?;
         }
         // A server that is down goes first, because all others would wait for it.
         let first = left.iter().copied().min_by_key(|node| {
             let server = self.server(node);
-            let is_leader = server.is_some_and(|one| one.leader);
-            (local == Some(*node), is_leader, server.is_none_or(|one| one.ready))
+            let is_leader = server.is_some_and(|process| process.leader);
+            (local == Some(*node), is_leader, server.is_none_or(|process| process.ready))
         });
         let node = first.unwrap_or_default();
         let own = self.server(node);
@@ -97,7 +97,7 @@ impl Snapshot {
             if process.voter && !process.ready && own != Some(process) {
                 return Err(Obstacle::Server(process.id.clone()));
             }
-            if process.report.as_ref().is_some_and(|one| one.switching) {
+            if process.report.as_ref().is_some_and(|report| report.switching) {
                 return Err(Obstacle::Switching(process.id.clone()));
             }
         }
@@ -114,32 +114,32 @@ impl Snapshot {
         if !agent.ready {
             return Err(Obstacle::Node(node.into()));
         }
-        if let Some(server) = self.server(node).filter(|one| !one.ready) {
+        if let Some(server) = self.server(node).filter(|process| !process.ready) {
             return Err(Obstacle::Server(server.id.clone()));
         }
         self.unsynced(node).next().map_or(Ok(()), Err)?;
-        let pod = self.awaited_pod(node, before).map(|one| full_name(one));
+        let pod = self.awaited_pod(node, before).map(|pod| full_name(pod));
         pod.map(Obstacle::Pod).map_or(Ok(()), Err)
     }
 
     /// Whether the servers have no quorum while `node` is down.
     pub(super) fn interrupts_api(&self, node: &str) -> bool {
-        let voters = self.view.processes.iter().filter(|one| one.voter);
-        voters.count() < VOTERS_FOR_QUORUM && self.server(node).is_some_and(|one| one.voter)
+        let voters = self.view.processes.iter().filter(|process| process.voter);
+        voters.count() < VOTERS_FOR_QUORUM && self.server(node).is_some_and(|process| process.voter)
     }
 
     pub(super) fn boot_id(&self, node: &str) -> &str {
         let object = self.node(node);
-        object.map_or("", |one| one.status().node_info().boot_id())
+        object.map_or("", |node| node.status().node_info().boot_id())
     }
 
     fn node(&self, name: &str) -> Option<&skiff_objects::Node> {
-        self.nodes.iter().find(|one| json::name(one) == name)
+        self.nodes.iter().find(|node| json::name(node) == name)
     }
 
     fn process(&self, role: Role, name: &str) -> Option<&Process> {
         let id = format!("{role}/{name}");
-        self.view.processes.iter().find(|one| one.id == id)
+        self.view.processes.iter().find(|process| process.id == id)
     }
 
     /// The server on a node's machine.
@@ -157,7 +157,9 @@ impl Snapshot {
     fn check_agent(&self, node: &str) -> Result<(), Obstacle> {
         match &self.agent(node)?.report {
             None => Err(Obstacle::Unreachable(node.into())),
-            Some(one) if one.refusal.is_some() => Err(Refusal::NotInstalled(node.into()).into()),
+            Some(report) if report.refusal.is_some() => {
+                Err(Refusal::NotInstalled(node.into()).into())
+            }
             Some(_) => Ok(()),
         }
     }
@@ -165,7 +167,7 @@ impl Snapshot {
     /// The replicated volumes with a copy on `node` that are not in sync.
     fn unsynced(&self, node: &str) -> impl Iterator<Item = Obstacle> {
         self.volumes.iter().filter_map(move |object| {
-            let record = Record::of(object).filter(|one| one.health != Health::InSync)?;
+            let record = Record::of(object).filter(|record| record.health != Health::InSync)?;
             record.placement.copies.get(node)?;
             let volume = json::name(object).to_owned();
             let summary = record.summary();
@@ -201,7 +203,7 @@ impl Snapshot {
     }
 
     fn selected_pods(&self, budget: &Value) -> Option<Vec<&Pod>> {
-        let selector = budget.pointer("/spec/selector").filter(|one| one.is_object())?;
+        let selector = budget.pointer("/spec/selector").filter(|selector| selector.is_object())?;
         let selector = LabelSelector::from_json(selector).ok()?;
         let selected = self.active_pods().filter(|pod| {
             json::namespace(pod) == json::namespace(budget)
@@ -216,7 +218,7 @@ impl Snapshot {
             let first = pod.status().container_statuses().first()?;
             Some(first.state().running().started_at_text().to_owned())
         };
-        let known: BTreeSet<&str> = before.pods.iter().map(|one| uid(one)).collect();
+        let known: BTreeSet<&str> = before.pods.iter().map(|pod| uid(pod)).collect();
         let mut stopped = before.active_pods().filter(|pod| is_ready_on(pod, node));
         stopped.find_map(|old| {
             if let Some(pod) = self.active_pods().find(|pod| uid(pod) == uid(old)) {

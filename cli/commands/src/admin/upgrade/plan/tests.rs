@@ -27,7 +27,7 @@ fn view(text: &str) -> View {
 
 fn next(text: &str, skip: &str, order: Order, build: &str) -> String {
     let view = view(text);
-    let builds = view.processes.iter().map(|one| (one.id.clone(), build.into()));
+    let builds = view.processes.iter().map(|process| (process.id.clone(), build.into()));
     let skip: Vec<String> = skip.split_whitespace().map(Into::into).collect();
     let goal = Goal { builds: builds.collect(), skip: &skip, order };
     format!("{:?}", goal.next(&view))

@@ -44,6 +44,6 @@ fn every_run_is_read_once_and_in_order() {
             pods.finish(&run, position);
         }
         assert_eq!(read.join(" "), expected, "{case}");
-        assert!(pods.pods.values().all(|one| !one.is_deleted), "{case}");
+        assert!(pods.pods.values().all(|pod| !pod.is_deleted), "{case}");
     }
 }

@@ -26,7 +26,7 @@ fn mutation(expression: &str) -> Value {
 }
 
 fn policy(name: &str, expressions: &[&str], more: Value) -> Value {
-    let mutations: Vec<_> = expressions.iter().map(|one| mutation(one)).collect();
+    let mutations: Vec<_> = expressions.iter().map(|expression| mutation(expression)).collect();
     let policy = json!({"apiVersion": API, "kind": "MutatingAdmissionPolicy", "metadata": {"name": name},
         "spec": {"matchConstraints": {"resourceRules": rules("*")}, "reinvocationPolicy": "Never", "mutations": mutations}});
     patch::apply(Dialect::Merge, Type::any(), policy, json!({"spec": more})).unwrap()

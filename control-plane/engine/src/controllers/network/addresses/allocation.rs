@@ -50,7 +50,7 @@ pub(super) fn place(
 ) -> Vec<Placement> {
     let state = out.state;
     let (pools, network) = (floating::pools(state), Settings::read(state));
-    let requests: Vec<_> = services.iter().map(|one| request(one, &pools, out)).collect();
+    let requests: Vec<_> = services.iter().map(|service| request(service, &pools, out)).collect();
     let mut taken: BTreeSet<Ipv4Addr> = floating::virtual_ip(state).into_iter().collect();
     let mut given: Vec<Option<Ipv4Addr>> = Vec::new();
     for (service, request) in services.iter().zip(&requests) {

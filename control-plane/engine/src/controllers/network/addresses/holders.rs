@@ -99,7 +99,7 @@ pub(super) fn assign(
         }
         let problem = holder.report.and_then(|it| it.addresses.get(address)?.as_ref());
         if let Some(problem) = problem {
-            let printable = problem.chars().filter(|one| !one.is_control());
+            let printable = problem.chars().filter(|character| !character.is_control());
             let problem: String = printable.take(PROBLEM_MAX).collect();
             let message = format!("Node {} cannot take {name}: {problem}", holder.name);
             out.warn(about, "AddressFailed", &message);

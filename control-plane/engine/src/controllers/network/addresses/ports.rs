@@ -144,9 +144,9 @@ fn cluster_conflict(
     }
     let key = service.object.key();
     let by_node_port = || {
-        let mut others = state.list(Kind::Service, None).filter(|one| one.key() != key);
-        let other =
-            others.find(|one| one.service().is_some_and(|it| it.node_ports.contains(&port.0)));
+        let mut others = state.list(Kind::Service, None).filter(|service| service.key() != key);
+        let other = others
+            .find(|service| service.service().is_some_and(|it| it.node_ports.contains(&port.0)));
         other.map(|other| other.key())
     };
     let other = owners.get(&port).copied().filter(|owner| *owner != key).or_else(by_node_port)?;

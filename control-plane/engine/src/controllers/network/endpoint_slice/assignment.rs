@@ -44,7 +44,7 @@ pub(super) fn assign(
 }
 
 fn take_matching(slices: &[Draft], ports: &[Port], free: &mut BTreeSet<usize>) -> Vec<usize> {
-    let matching = |index: &usize| slices.get(*index).is_some_and(|one| ports_of(one) == ports);
+    let matching = |index: &usize| slices.get(*index).is_some_and(|slice| ports_of(slice) == ports);
     let found: Vec<usize> = free.iter().copied().filter(matching).collect();
     for index in &found {
         free.remove(index);

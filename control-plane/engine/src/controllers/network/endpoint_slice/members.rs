@@ -159,7 +159,7 @@ fn resolve(port: &ServicePort, pod: Option<&PodView>) -> Option<Port> {
     let number = match port.target_port().as_str() {
         Some(name) if !name.is_empty() => {
             let mut named = pod.into_iter().flat_map(|pod| &pod.named_ports);
-            Some(named.find(|one| *one.0 == *name && *one.2 == *protocol)?.1)
+            Some(named.find(|port| *port.0 == *name && *port.2 == *protocol)?.1)
         }
         Some(_) | None => number(port.target_port()).or_else(|| number(port.port_json())),
     };

@@ -209,7 +209,7 @@ impl ProbeRound {
         }
         let (mut voters, mut votes) = (0, 0);
         for (witness, before) in &self.probes.baseline {
-            let reached = before.iter().any(|one| self.target.pods.contains(*one));
+            let reached = before.iter().any(|address| self.target.pods.contains(*address));
             if reached && self.bridges.contains_key(witness) {
                 let now = replies.get(witness);
                 voters += 1;
@@ -229,7 +229,7 @@ impl ProbeRound {
     ) -> bool {
         if now.contains(&self.target.bridge()) {
             // The host is up and reachable but its pods are not, as after Docker was stopped.
-            return before.iter().any(|one| self.target.is_pod(*one));
+            return before.iter().any(|address| self.target.is_pod(*address));
         }
         let mut controls = self
             .bridges

@@ -110,18 +110,22 @@ impl Exchange {
         }
         let pods = self.pods(state);
         let workloads = pods.values().map(|pod| owners::top(state, pod));
-        for workload in workloads.map(|one| (one.key(), one)).collect::<BTreeMap<_, _>>().values() {
+        for workload in workloads
+            .map(|workload| (workload.key(), workload))
+            .collect::<BTreeMap<_, _>>()
+            .values()
+        {
             writes.extend(stop_old_versions(state, workload));
         }
         for (key, pod) in pods {
             let node = pod.pod().and_then(|view| view.node.as_deref());
             // A lost node cannot confirm a termination, and its pod would keep the next one from starting.
-            let mode = if unresponsive.contains(key) || node.is_some_and(|one| is_lost(state, one))
-            {
-                DeletionMode::Immediate
-            } else {
-                DeletionMode::Graceful
-            };
+            let mode =
+                if unresponsive.contains(key) || node.is_some_and(|name| is_lost(state, name)) {
+                    DeletionMode::Immediate
+                } else {
+                    DeletionMode::Graceful
+                };
             writes.extend(deletion::delete(state, pod, mode, None, stamper));
         }
         Ok(writes.into_iter().reduce(Write::and))

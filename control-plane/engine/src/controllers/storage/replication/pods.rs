@@ -72,7 +72,7 @@ impl<'a> Volume<'a> {
             let mut records =
                 claims_of(pod).into_iter().filter_map(|claim| record_of(self.state, &claim));
             let is_cut_off =
-                records.all(|one| one.placement.primary != node && !one.is_unconfirmed);
+                records.all(|record| record.placement.primary != node && !record.is_unconfirmed);
             // The fencing controller deletes a pod that has a lease.
             return (is_cut_off && !is_fenced(pod)).then_some(DeletionMode::Immediate);
         }

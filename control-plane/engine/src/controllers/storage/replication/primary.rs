@@ -24,7 +24,7 @@ impl Volume<'_> {
             let is_newer = report.placement.as_ref()?.version > placement.version;
             (is_trusted && is_newer).then(|| placement.after_report(node, report))?
         });
-        if let Some(newest) = newer.max_by_key(|one| one.version) {
+        if let Some(newest) = newer.max_by_key(|placement| placement.version) {
             self.record.placement = newest;
             self.record.is_unconfirmed = true;
             self.record.promoting = None;
@@ -119,7 +119,7 @@ impl Volume<'_> {
     pub(super) fn proposed(&self) -> Option<Placement> {
         let primary = &self.placement().primary;
         let report = self.report(primary)?;
-        let is_held = report.proposal.as_ref().is_some_and(|one| self.must_wait(one));
+        let is_held = report.proposal.as_ref().is_some_and(|proposal| self.must_wait(proposal));
         let next = self.placement().after_report(primary, report);
         if is_held { None } else { next }
     }

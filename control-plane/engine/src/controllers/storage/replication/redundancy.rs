@@ -201,15 +201,16 @@ impl Volume<'_> {
     /// Why a node cannot take a new copy, as a phrase that follows its name.
     pub(super) fn refusal(&self, nodes: &Nodes<'_>, name: &str) -> Option<&'static str> {
         let Some((node, view)) =
-            find_node(self.state, name).and_then(|one| Some((one, one.node()?)))
+            find_node(self.state, name).and_then(|object| Some((object, object.node()?)))
         else {
             return Some("is not in the cluster");
         };
         let pod = self.pod().map(Object::parse::<Pod>).unwrap_or_default();
-        let tolerations = || pod.spec().tolerations().iter().map(|one| Toleration::read(one));
+        let tolerations =
+            || pod.spec().tolerations().iter().map(|toleration| Toleration::read(toleration));
         let is_repelled = view.taints.iter().any(|taint| {
             taint.effect != Effect::PreferNoSchedule
-                && !tolerations().any(|one| one.tolerates(taint))
+                && !tolerations().any(|toleration| toleration.tolerates(taint))
         });
         let class = class_of(self.state, &self.claim_value).unwrap_or_default();
         let answer = self.seen.nodes.get(name);

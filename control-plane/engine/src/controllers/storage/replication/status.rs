@@ -65,8 +65,9 @@ impl<'a> Volume<'a> {
                 (CopyState::Creating, _) => (CopyState::Unresponsive, None),
                 (state, _) => (state, status.problem.as_deref()),
             });
-        let mut problem = problem
-            .map(|text| text.chars().filter(|one| !one.is_control()).take(PROBLEM_MAX).collect());
+        let mut problem = problem.map(|text| {
+            text.chars().filter(|character| !character.is_control()).take(PROBLEM_MAX).collect()
+        });
         if status.state == CopyState::Creating
             && matches!(state, CopyState::Stale | CopyState::Unresponsive)
             && self.unchanged_for(node) < CREATION_MAX
@@ -185,7 +186,7 @@ impl<'a> Volume<'a> {
             sentences.extend(self.last_resort());
         } else if record.health == Health::Degraded {
             let usable = match record.healthy().collect::<Vec<_>>().as_slice() {
-                [one, other] => format!("Only the copies on {one} and {other} are usable."),
+                [first, other] => format!("Only the copies on {first} and {other} are usable."),
                 _ => format!("Only the copy on {} is usable.", record.placement.primary),
             };
             sentences.insert(0, usable);

@@ -49,7 +49,7 @@ fn a_lost_service_moves_unless_it_has_files() {
             let after = bound(&world).to_value();
             assert_eq!(volume::node(&after), Some("n2"), "{name}");
             let mut all = world.state.list(Kind::PersistentVolume, None);
-            let trash = all.find(|one| one.key().name.starts_with("trash-"));
+            let trash = all.find(|volume| volume.key().name.starts_with("trash-"));
             let trash = trash.unwrap().to_value();
             assert_eq!(volume::directory(&trash), volume::directory(&before));
             assert_ne!(volume::directory(&after), volume::directory(&before));

@@ -17,7 +17,7 @@ fn having(world: &World, role: Role) -> Vec<Value> {
         .state
         .list(Kind::PersistentVolume, None)
         .map(Object::to_value)
-        .filter(|one| Role::of(one) == role)
+        .filter(|volume| Role::of(volume) == role)
         .collect()
 }
 
@@ -70,7 +70,9 @@ fn data_is_kept_for_its_retention() {
             [(Key::cluster(Kind::StorageClass, "local"), of_class), (key(), of_claim)]
         {
             if let Some(value) = value {
-                world.change(&key, |one| one["metadata"]["annotations"][RETENTION] = value.into());
+                world.change(&key, |object| {
+                    object["metadata"]["annotations"][RETENTION] = value.into()
+                });
             }
         }
         let own = bound(&world);
@@ -102,7 +104,7 @@ fn deleting_the_volume_itself_does_not_bypass_the_trash() {
     for is_claim_removed in [false, true] {
         let (mut world, pod) = in_use();
         let own = bound(&world);
-        world.change(own.key(), |one| protect(one, "example.com/other"));
+        world.change(own.key(), |object| protect(object, "example.com/other"));
         delete(&mut world, own.key());
         if is_claim_removed {
             world.apply(vec![Write::remove(world.state.get(&key()).unwrap())]);
@@ -172,9 +174,9 @@ fn a_short_disk_purges_the_oldest_trash_first() {
         receive(&mut world, node, &report);
         assert_eq!(removals(&mut world).len(), expected, "{case}");
     }
-    let purged = having(&world, Role::Deleted)
-        .iter()
-        .find_map(|one| tasks::removal(&world.state, skiff_objects::PersistentVolume::of(one)));
+    let purged = having(&world, Role::Deleted).iter().find_map(|volume| {
+        tasks::removal(&world.state, skiff_objects::PersistentVolume::of(volume))
+    });
     assert_eq!(purged, tasks::DataLocation::of(&oldest));
     assert!(world.event_messages("TrashPurged")[0].contains("1024 MiB"));
 }
@@ -184,7 +186,7 @@ fn the_trash_of_a_restored_state_does_not_expire() {
     let (mut world, pod) = in_use();
     discard(&mut world, &pod);
     let held: Vec<_> =
-        trash::restored(&world.state).map(|one| trash::expiry(&one.parse())).collect();
+        trash::restored(&world.state).map(|object| trash::expiry(&object.parse())).collect();
     assert_eq!(held, [None]);
 }
 
@@ -229,11 +231,8 @@ fn reports_are_limited_and_checked() {
     receive(&mut world, "n1", &report);
     let found = having(&world, Role::Unknown);
     assert_eq!(found.len(), inventory::UNKNOWN_MAX);
-    assert!(
-        found.iter().all(
-            |one| volume::directory(one).is_some() && annotation(one, volume::COPY_OF) == "-/-"
-        )
-    );
+    assert!(found.iter().all(|stored| volume::directory(stored).is_some()
+        && annotation(stored, volume::COPY_OF) == "-/-"));
     receive(&mut world, "n1", &Report::default());
     assert!(having(&world, Role::Unknown).is_empty());
 }
@@ -242,8 +241,8 @@ fn reports_are_limited_and_checked() {
 fn a_move_to_the_node_of_the_scheduled_backups_is_refused() {
     let (mut world, pod) = in_use();
     world.apply(vec![Write::remove(&pod)]);
-    world.change(bound(&world).key(), |one| {
-        one["metadata"]["annotations"][volume::BACKUP_TO] = "node/n2".into()
+    world.change(bound(&world).key(), |object| {
+        object["metadata"]["annotations"][volume::BACKUP_TO] = "node/n2".into()
     });
     assert!(reserve(&mut world, Purpose::Move).unwrap_err().contains("--unschedule"));
 }
@@ -253,8 +252,8 @@ fn a_backup_with_a_warning_does_not_replace_a_good_one() {
     let (mut world, _) = in_use();
     for (warning, replaced) in [("", 0), ("torn", 0), ("torn", 1), ("", 3)] {
         let copy = reserve(&mut world, Purpose::Backup).unwrap();
-        world.change(&Key::cluster(Kind::PersistentVolume, &copy), |one| {
-            one["metadata"]["annotations"][volume::BACKUP_WARNING] = warning.into()
+        world.change(&Key::cluster(Kind::PersistentVolume, &copy), |object| {
+            object["metadata"]["annotations"][volume::BACKUP_WARNING] = warning.into()
         });
         let (place, taken) = (format!("pv/{copy}"), world.now.rfc3339());
         step(&mut world, &Step::Record { place, taken }).unwrap();

@@ -49,9 +49,10 @@ fn replaceable<'a>(state: &'a State, claim: &Value) -> Option<&'a Object> {
 fn mounts_anonymously(pod: &Object, claim: &Key) -> bool {
     let spec = Pod::deserialize(pod.to_value()).unwrap_or_default().spec;
     let mut volumes = spec.into_iter().filter_map(|spec| spec.volumes).flatten();
-    volumes.any(|one| {
-        let source = one.persistent_volume_claim;
-        one.name.starts_with(PREFIX) && source.is_some_and(|one| one.claim_name == *claim.name)
+    volumes.any(|volume| {
+        let source = volume.persistent_volume_claim;
+        volume.name.starts_with(PREFIX)
+            && source.is_some_and(|source| source.claim_name == *claim.name)
     })
 }
 

@@ -95,21 +95,22 @@ fn existing<'a>(
 ) -> Option<(&'a Object, bool)> {
     let selector = claim.spec().get("selector").map(LabelSelector::from_json).transpose().ok()?;
     let volumes = state.list(Kind::PersistentVolume, None);
-    let open = volumes.filter(|one| may_contain(one, json::name(claim)) || !has_claim(one));
-    let fitting = open.filter_map(|one| {
-        let value = one.parse::<PersistentVolume>();
+    let open =
+        volumes.filter(|volume| may_contain(volume, json::name(claim)) || !has_claim(volume));
+    let fitting = open.filter_map(|volume| {
+        let value = volume.parse::<PersistentVolume>();
         let is_reserved = volume::claim_ref(&value).is_some();
         let matches = value.spec().storage_class_name() == claim.spec().storage_class_name()
-            && selector.as_ref().is_none_or(|selector| selector.matches(&one.meta().labels))
+            && selector.as_ref().is_none_or(|selector| selector.matches(&volume.meta().labels))
             && node.is_none_or(|node| {
                 volume::is_reachable(&value, &node.key().name, &node.meta().labels)
             });
         let fits = (is_reserved || matches) && mismatch(claim, &value).is_none();
         let cost = || (unsupported(&value).is_some(), volume::capacity(&value));
-        fits.then(|| (one, is_reserved, cost()))
+        fits.then(|| (volume, is_reserved, cost()))
     });
     let best = fitting.min_by_key(|(_, is_reserved, cost)| (!is_reserved, *cost));
-    best.map(|(one, is_reserved, _)| (one, is_reserved))
+    best.map(|(object, is_reserved, _)| (object, is_reserved))
 }
 
 /// Why a claim cannot be bound to a volume; `None` if it can.

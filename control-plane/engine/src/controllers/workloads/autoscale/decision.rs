@@ -94,7 +94,8 @@ impl<'a, 's> Decision<'a, 's> {
             let message = "the target was scaled to zero manually";
             return self.set_condition(ACTIVE, false, "ScalingDisabled", message);
         }
-        let is_held = |service: String| traffic.0.get(&service).is_some_and(|one| one.is_held);
+        let is_held =
+            |service: String| traffic.0.get(&service).is_some_and(|traffic| traffic.is_held);
         let why = match zero_after(&self.value) {
             None => "scaling to zero was disabled",
             Some(_) if services(&self.value).any(is_held) => "a request is waiting",
@@ -226,7 +227,7 @@ impl<'a, 's> Decision<'a, 's> {
     /// busy.
     fn is_idle(&self, measured: &AutoscaleMetrics, history: &mut History, is_needed: bool) -> bool {
         let traffic = &measured.traffic.0;
-        let idle = |service: String| traffic.get(&service).map_or(0, |one| one.idle_millis);
+        let idle = |service: String| traffic.get(&service).map_or(0, |traffic| traffic.idle_millis);
         let idle = if is_needed { None } else { services(&self.value).map(idle).min() };
         let since = |time| measured.clock.saturating_sub(time);
         history.needed = history.needed.max(since(Duration::from_millis(idle.unwrap_or(0))));

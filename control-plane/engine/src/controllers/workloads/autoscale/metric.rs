@@ -182,11 +182,14 @@ impl Inputs<'_> {
     fn sample(&self, source: &ResourceMetricSource, pod: &Object) -> Result<Sample, String> {
         let value = pod.parse::<Pod>();
         let resource = source.name();
-        let sidecars =
-            value.spec().init_containers().iter().filter(|one| one.restart_policy() == "Always");
+        let sidecars = value
+            .spec()
+            .init_containers()
+            .iter()
+            .filter(|container| container.restart_policy() == "Always");
         let containers = value.spec().containers().iter().chain(sidecars);
         let named = source.container_opt();
-        let is_meant = |one: &&Container| named.is_none_or(|name| one.name() == name);
+        let is_meant = |container: &&Container| named.is_none_or(|name| container.name() == name);
         let containers: Vec<_> = containers.filter(is_meant).collect();
         if containers.is_empty() {
             let pod = &pod.key().name;
@@ -226,8 +229,10 @@ impl Inputs<'_> {
         let amount = |usage: &Usage| {
             if is_cpu { usage.cpu_nanocores as f64 / 1e6 } else { usage.memory_bytes as f64 * 1e3 }
         };
-        let used =
-            containers.iter().map(|one| usage.get(one.name()).map(amount)).sum::<Option<f64>>()?;
+        let used = containers
+            .iter()
+            .map(|container| usage.get(container.name()).map(amount))
+            .sum::<Option<f64>>()?;
         let started = value.status().start_time().unwrap_or(pod.meta().created);
         Some(if is_cpu && self.is_starting(view, started, window) {
             Reading::Unready

@@ -103,10 +103,10 @@ fn a_new_image_replaces_the_pods_and_going_back_reuses_the_set() {
     assert_eq!(web(&world)["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "2");
     set_image(&mut world, "one");
     finish(&mut world);
-    let one = set_of(&world, "one");
-    assert_eq!(one["spec"]["replicas"], 4);
-    assert_eq!(one["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
-    assert_eq!(one["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
+    let first = set_of(&world, "one");
+    assert_eq!(first["spec"]["replicas"], 4);
+    assert_eq!(first["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
+    assert_eq!(first["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
     assert_eq!(world.list(Kind::ReplicaSet).len(), 2);
 }
 

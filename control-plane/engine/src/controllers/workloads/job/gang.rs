@@ -86,7 +86,8 @@ impl<'a> Gang<'a> {
 
     /// The members that have not started.
     fn waiting(&self) -> impl Iterator<Item = &Member<'a>> {
-        let is_waiting = |one: &&Member<'a>| is_new(&one.value) && is_ours(one.value.spec());
+        let is_waiting =
+            |member: &&Member<'a>| is_new(&member.value) && is_ours(member.value.spec());
         self.members.iter().filter(is_waiting)
     }
 
@@ -101,8 +102,8 @@ impl<'a> Gang<'a> {
 
     /// Whether the scheduler can be asked for room: no pod has a node, and it will place all of them.
     pub(super) fn may_request(&self) -> bool {
-        let is_placed = |one: &Member<'_>| {
-            let template = one.value.spec().template();
+        let is_placed = |member: &Member<'_>| {
+            let template = member.value.spec().template();
             schedule::is_ours(template.spec()) && template.spec().node_name().is_empty()
         };
         self.pods().all(is_unbound) && self.members.iter().all(is_placed)
@@ -111,27 +112,27 @@ impl<'a> Gang<'a> {
     /// The best rank among the waiting members.
     pub(super) fn rank(&self) -> Option<Rank<'a>> {
         let members = self.waiting();
-        members.map(|one| Rank::of(self.state, one.job, &one.value)).min()
+        members.map(|member| Rank::of(self.state, member.job, &member.value)).min()
     }
 
     /// How far the furthest member has come, if one has asked the scheduler for room.
     pub(super) fn stage(&self) -> Option<Wait> {
-        let is_reached = |wait: &Wait| self.waiting().any(|one| one.wait() == Some(*wait));
+        let is_reached = |wait: &Wait| self.waiting().any(|member| member.wait() == Some(*wait));
         [Wait::Reserved, Wait::Nodes].into_iter().find(is_reached)
     }
 
     /// Whether all waiting members are at the head of the queue, so that the first may create its pods.
     pub(super) fn is_all_reserved(&self) -> bool {
-        self.waiting().all(|one| one.wait() == Some(Wait::Reserved))
+        self.waiting().all(|member| member.wait() == Some(Wait::Reserved))
     }
 
     /// The pods that the members have yet to create, beginning with those of the Job `first`.
     pub(super) fn missing_pods(&self, first: Option<&Object>) -> Vec<Pods> {
         let mut members: Vec<_> = self.members.iter().collect();
-        members.sort_by_key(|one| Some(one.job.key()) != first.map(Object::key));
-        let missing = |one: &Member<'_>| {
-            let count = one.wanted.saturating_sub(one.pods.len());
-            Pods::of(self.state, one.job, one.value.spec(), count)
+        members.sort_by_key(|member| Some(member.job.key()) != first.map(Object::key));
+        let missing = |member: &Member<'_>| {
+            let count = member.wanted.saturating_sub(member.pods.len());
+            Pods::of(self.state, member.job, member.value.spec(), count)
         };
         members.into_iter().map(missing).collect()
     }
@@ -184,11 +185,11 @@ impl<'a> Gang<'a> {
         }
         let mut admitted = 0_usize;
         let mut why = None;
-        for one in &self.members {
-            let template = one.value.spec().template();
+        for member in &self.members {
+            let template = member.value.spec().template();
             match next_pod(self.state, &self.group.namespace, template) {
-                Ok(_) => admitted = admitted.saturating_add(one.wanted),
-                Err(refusal) => why = Some((&one.job.key().name, refusal.message)),
+                Ok(_) => admitted = admitted.saturating_add(member.wanted),
+                Err(refusal) => why = Some((&member.job.key().name, refusal.message)),
             }
         }
         let (name, why) = why?;
@@ -235,11 +236,11 @@ pub(crate) fn requests(state: &State, namespace: &str, known: &[Key]) -> BTreeMa
     let request = |group: &Key| {
         let least = min_count(state.get(group)?).min(PODS_MAX);
         let members = members(state, group);
-        let mut pods = members.iter().flat_map(|one| &one.pods);
+        let mut pods = members.iter().flat_map(|member| &member.pods);
         let is_starting = pods.any(|pod| is_unbound(pod)) && !members.iter().any(Member::is_stuck);
         let request = (requested.contains(group) || is_starting).then(|| Request {
             pods: placeholders(state, group, &members, least).concat(),
-            lacks_quota: members.iter().any(|one| queue::lacks_only_quota(&one.value)),
+            lacks_quota: members.iter().any(|member| queue::lacks_only_quota(&member.value)),
         });
         Some((group.clone(), request?))
     };
@@ -336,9 +337,9 @@ fn placeholders(
 ) -> Vec<Vec<Object>> {
     let mut classes = Vec::new();
     let mut total = 0;
-    for one in members {
-        let count = one.wanted.min(most);
-        let mut pod = sample(state, one.job, one.value.spec());
+    for member in members {
+        let count = member.wanted.min(most);
+        let mut pod = sample(state, member.job, member.value.spec());
         // Claims may be created only together with the pods, and a webhook may add tolerations.
         pod.edit::<Pod>().spec_mut().set_volumes(json!([]));
         if is_reviewed(state, &Write::create(pod.clone().object())) {

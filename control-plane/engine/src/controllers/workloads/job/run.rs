@@ -124,7 +124,8 @@ fn back_off(
         let index = if is_by_index { tally.open_index(pod) } else { None };
         if index.is_some() || (!is_by_index && Some(pod.meta().created) >= last_success) {
             let value = pod.parse::<Pod>();
-            let ends = containers(&value).filter_map(|one| one.state().terminated().finished_at());
+            let ends =
+                containers(&value).filter_map(|status| status.state().terminated().finished_at());
             let (count, last) = failures.entry(index).or_default();
             *count += 1;
             *last = ends

@@ -90,7 +90,7 @@ fn failure(spec: &WorkloadSpec, tally: &Tally<'_>, running: &[&Object]) -> Optio
 fn restarts(spec: &WorkloadSpec, running: &[&Object]) -> usize {
     let pods = running.iter().filter(|_| spec.template().spec().restart_policy() == "OnFailure");
     let of = |pod: &&Object| {
-        containers(&pod.parse()).filter_map(|one| number(one, "restartCount")).sum::<usize>()
+        containers(&pod.parse()).filter_map(|status| number(status, "restartCount")).sum::<usize>()
     };
     pods.map(of).sum()
 }

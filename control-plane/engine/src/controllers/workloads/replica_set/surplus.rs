@@ -47,7 +47,7 @@ fn siblings(state: &State, set: &Object) -> BTreeMap<Arc<str>, usize> {
         || vec![set],
         |owner| {
             let owned = state.owned_by(&owner.uid);
-            owned.filter(|one| one.kind() == Kind::ReplicaSet).collect()
+            owned.filter(|object| object.kind() == Kind::ReplicaSet).collect()
         },
     );
     let mut nodes = BTreeMap::new();

@@ -81,7 +81,7 @@ fn with_owner(
         pod.into_iter().chain([set]).any(|owner| owner.meta().uid == reference.uid)
     };
     let references: Vec<_> = claim.meta().owners.iter().filter(is_ours).collect();
-    let is_foreign = claim.meta().controller().is_some_and(|one| !is_ours(&one));
+    let is_foreign = claim.meta().controller().is_some_and(|owner| !is_ours(&owner));
     // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
     let is_used = pod.is_some() || !references.is_empty();
     let wanted = if is_used && !is_foreign { wanted } else { None };
@@ -139,6 +139,6 @@ fn is_local(state: &State, claim: &PersistentVolumeClaim) -> bool {
     // same storage class.
     let class = claim.spec().storage_class_name();
     let volumes = state.list(Kind::PersistentVolume, None).map(Object::parse::<PersistentVolume>);
-    let mut alike = volumes.filter(|one| one.spec().storage_class_name() == class).peekable();
-    alike.peek().is_none() || alike.any(|one| is_on_node(&one))
+    let mut alike = volumes.filter(|volume| volume.spec().storage_class_name() == class).peekable();
+    alike.peek().is_none() || alike.any(|volume| is_on_node(&volume))
 }

@@ -91,7 +91,7 @@ fn a_bad_rollout_stops_at_one_pod_and_a_rollback_unblocks_it() {
     assert_eq!(steps(&mut world), ["0:one 1:bad-", "0:one 1:one?", "0:one 1:one"]);
     let revisions = world.list(Kind::ControllerRevision);
     assert_eq!(
-        revisions.iter().map(|one| one.to_value()["revision"].take()).collect::<Vec<_>>(),
+        revisions.iter().map(|revision| revision.to_value()["revision"].take()).collect::<Vec<_>>(),
         [3]
     );
 }

@@ -55,7 +55,7 @@ pub(super) fn use_copies(pod: &mut Value) {
 pub(crate) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let key = change.key();
     let all = state.list(kind, Some(&key.namespace));
-    keys_of(all.filter(|one| may_contain(one, RELOAD.key) && may_contain(one, &key.name)))
+    keys_of(all.filter(|object| may_contain(object, RELOAD.key) && may_contain(object, &key.name)))
 }
 
 /// The atomic write that updates a workload's copies of its ConfigMaps and Secrets; `None` if they are up to date.
@@ -80,7 +80,7 @@ pub(crate) fn reconcile(state: &State, owner: &Object, stamper: &mut Stamper) ->
         let label = format!("{}/{}", key.kind, key.name);
         let exists = |name: &&String| state.get(&Key::new(key.kind, namespace, name)).is_some();
         let mut chosen = before.get(&label).filter(exists).cloned();
-        if let Some(original) = state.get(&key).filter(|one| !is_ca_secret(one)) {
+        if let Some(original) = state.get(&key).filter(|object| !is_ca_secret(object)) {
             let (name, write) = copy(state, owner, original, stamper);
             match write {
                 // The original ConfigMap or Secret is unchanged, so keep the copy that the template names. That may be

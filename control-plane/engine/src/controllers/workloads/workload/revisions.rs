@@ -57,7 +57,8 @@ pub(crate) fn sync(
     let mut old: Vec<TemplateRevision> =
         owned.map(|object| TemplateRevision::read(kind, object)).collect();
     old.sort_by_key(|revision| revision.number);
-    let known = old.iter().rposition(|one| template::same(&one.template, set.spec.template()));
+    let known =
+        old.iter().rposition(|revision| template::same(&revision.template, set.spec.template()));
     let known = known.map(|index| old.remove(index));
     let next = old.last().map_or(0, |last| last.number).saturating_add(1);
     let draft = match known {
@@ -66,13 +67,13 @@ pub(crate) fn sync(
     };
     let mut latest = TemplateRevision::read(kind, &draft.clone().object());
     latest.template = set.spec.template().clone();
-    let current = old.iter().position(|one| {
-        set.draft.get::<skiff_objects::Workload>().status().current_revision() == one.label
+    let current = old.iter().position(|revision| {
+        set.draft.get::<skiff_objects::Workload>().status().current_revision() == revision.label
     });
     // Validate the revision's pod template before using it: a client may have written the ControllerRevision, and
     // admission does not check its `data`.
-    let current = current.map(|index| old.remove(index)).filter(|one| {
-        let mut templates = [one.template.clone(), latest.template.clone()];
+    let current = current.map(|index| old.remove(index)).filter(|revision| {
+        let mut templates = [revision.template.clone(), latest.template.clone()];
         for template in &mut templates {
             kinds::mount_claims(set.spec, template, "0");
         }
@@ -82,9 +83,9 @@ pub(crate) fn sync(
         set.result.change(draft);
         let limit =
             set.spec.revision_history_limit_json().as_u64().and_then(|limit| limit.try_into().ok());
-        let unused = old.iter().rev().filter(|one| !pods.iter().any(|pod| one.has(pod)));
+        let unused = old.iter().rev().filter(|revision| !pods.iter().any(|pod| revision.has(pod)));
         let surplus = unused.skip(limit.unwrap_or(usize::MAX));
-        let removals = surplus.map(|one| Write::remove(&one.object));
+        let removals = surplus.map(|revision| Write::remove(&revision.object));
         set.result.writes.extend(removals);
     }
     (latest, current)

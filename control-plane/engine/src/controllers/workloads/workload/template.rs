@@ -19,13 +19,13 @@ pub(crate) fn hash(template: &Value, collisions: i64) -> String {
 }
 
 /// Whether two templates are equivalent, ignoring the hash label and defaults that one of them predates.
-pub(crate) fn same(one: &Value, other: &Value) -> bool {
-    let [one, other] = [one, other].map(|template| {
+pub(crate) fn same(first: &Value, other: &Value) -> bool {
+    let [entry, other] = [first, other].map(|template| {
         let mut template = canonical(template);
         default_pod_spec(entry(&mut template, "spec"));
         template
     });
-    one == other
+    entry == other
 }
 
 /// Normalizes a pod template for comparison: conforms it to the schema, and drops the hash label, nulls, and empty maps

@@ -40,7 +40,7 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
         let mut maps = world.list(Kind::ConfigMap);
         assert_eq!(maps.len(), 3, "{kind}: the original, and a copy for each revision");
 
-        maps.retain(|one| one.to_value()["data"]["k"] == "d");
+        maps.retain(|map| map.to_value()["data"]["k"] == "d");
         world.patch(
             maps[0].key(),
             json!({"metadata": {"annotations": {"skiff.io/copied-at": "999999"}}}),

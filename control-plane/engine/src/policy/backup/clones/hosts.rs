@@ -37,7 +37,7 @@ impl CloneHosts {
         namespace.labels.as_ref()?.get(CLONE_OF)?;
         let name = namespace.name.clone()?;
         let mut record = host_names::record(namespace);
-        record.retain(|_, one| one.owner == name);
+        record.retain(|_, ownership| ownership.owner == name);
         Some(Self { namespace: name, own: record.into_keys().collect() })
     }
 
@@ -105,7 +105,7 @@ pub(crate) fn confine_ingress(
     ingress: &mut Ingress,
 ) -> Result<Option<String>, Status> {
     let stored = state.get(&Key::cluster(Kind::Namespace, namespace));
-    let Some(hosts) = stored.and_then(|one| CloneHosts::of(&metadata(one))) else {
+    let Some(hosts) = stored.and_then(|namespace| CloneHosts::of(&metadata(namespace))) else {
         return Ok(None);
     };
     if ingress.spec().rules().is_empty() {

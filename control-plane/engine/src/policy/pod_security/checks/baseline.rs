@@ -121,15 +121,17 @@ pub(super) fn probed_hosts(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn privileged(pod: &Pod<'_>) -> Option<Violation> {
-    let found = pod.containers(|one| is(one.security_context().privileged_json(), true));
+    let found =
+        pod.containers(|container| is(container.security_context().privileged_json(), true));
     Violation::by(&found, "privileged", |by, _| {
         format!("{by} must not set securityContext.privileged=true")
     })
 }
 
 pub(super) fn proc_mount(pod: &Pod<'_>) -> Option<Violation> {
-    let found =
-        pod.containers(|one| other_than(one.security_context().proc_mount_json(), &["Default"]));
+    let found = pod.containers(|container| {
+        other_than(container.security_context().proc_mount_json(), &["Default"])
+    });
     Violation::by(&found, "procMount", |by, types| {
         format!("{by} must not set securityContext.procMount to {types}")
     })

@@ -93,7 +93,7 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 /// The containers for which `setting` is in neither their own nor the pod's security context.
 fn without<'a>(pod: &Pod<'a>, setting: &str) -> Found<'a> {
     let of_pod = !pod.spec.security_context()[setting].is_null();
-    pod.containers(|one| missing(of_pod || !one.security_context()[setting].is_null()))
+    pod.containers(|container| missing(of_pod || !container.security_context()[setting].is_null()))
 }
 
 /// The check result for a required setting: an empty list if the container has the setting, otherwise one empty string,

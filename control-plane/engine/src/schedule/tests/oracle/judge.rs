@@ -119,10 +119,9 @@ impl Judge {
             *name == owner["metadata"]["namespace"]
         } else {
             list(&term["namespaces"]).contains(name)
-                || self
-                    .namespaces
-                    .iter()
-                    .any(|one| one["metadata"]["name"] == *name && matches(selector, one))
+                || self.namespaces.iter().any(|namespace| {
+                    namespace["metadata"]["name"] == *name && matches(selector, namespace)
+                })
         };
         let is_same = |key: &Value| label(owner, key) == label(other, key);
         is_covered
@@ -162,8 +161,9 @@ fn has_all(pairs: &Value, object: &Value) -> bool {
 fn matches(selector: &Value, object: &Value) -> bool {
     !selector.is_null()
         && has_all(&selector["matchLabels"], object)
-        && list(&selector["matchExpressions"]).iter().all(|one| {
-            list(&one["values"]).contains(label(object, &one["key"])) == (one["operator"] == "In")
+        && list(&selector["matchExpressions"]).iter().all(|expression| {
+            list(&expression["values"]).contains(label(object, &expression["key"]))
+                == (expression["operator"] == "In")
         })
 }
 

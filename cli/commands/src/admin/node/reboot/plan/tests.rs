@@ -11,8 +11,9 @@ use super::*;
 /// Three machines `a`, `b` and `c`, of which `a` leads. Each has a pod, and a budget needs two of those. `facts` are
 /// the deviations, such as `down:server/b`.
 fn cluster(facts: &str) -> Snapshot {
-    let has =
-        |fact: &str, of: &str| facts.split(' ').any(|one| one.split_once(':') == Some((fact, of)));
+    let has = |fact: &str, of: &str| {
+        facts.split(' ').any(|part| part.split_once(':') == Some((fact, of)))
+    };
     let names = || ["a", "b", "c"].into_iter().filter(|name| !has("absent", name));
     let process = |id: String| Process {
         voter: id.starts_with("server/"),

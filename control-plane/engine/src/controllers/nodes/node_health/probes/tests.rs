@@ -74,7 +74,7 @@ fn probe(world: &mut World, rounds: u32, network: Network) {
             let reply = |(witness, asked): (&String, &BTreeSet<Ipv4Addr>)| {
                 let reaches = |address| network(witness[1..].parse().unwrap(), address);
                 reaches(POD)?;
-                let answered = asked.iter().filter(|one| reaches(one.octets()).unwrap());
+                let answered = asked.iter().filter(|address| reaches(address.octets()).unwrap());
                 Some((witness.clone(), answered.copied().collect()))
             };
             let replies = round.requests.iter().filter_map(reply).collect();

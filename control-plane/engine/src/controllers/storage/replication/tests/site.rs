@@ -206,7 +206,7 @@ impl Site {
                     self.run_pods(node);
                 }
                 let assignments = plan.assignments.get(node).into_iter().flatten();
-                assignments.for_each(|one| self.answer(node, one));
+                assignments.for_each(|instruction| self.answer(node, instruction));
             }
         }
     }

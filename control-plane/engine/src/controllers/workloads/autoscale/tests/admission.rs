@@ -9,7 +9,7 @@ use super::{admitted, cpu, of_service};
 
 #[test]
 fn unsupported_autoscalers_are_refused() {
-    let metric = |one| json!({"metrics": [one]});
+    let metric = |spec| json!({"metrics": [spec]});
     let down = |rules| json!({"behavior": {"scaleDown": rules}});
     for (spec, words) in [
         (json!({"minReplicas": 0}), ZERO_AFTER),

@@ -93,8 +93,8 @@ fn bounds() -> impl Strategy<Value = RolloutLimits> {
 }
 
 fn sets() -> impl Strategy<Value = Vec<SetSize>> {
-    let one = (0..10i64, 0..10i64, 1..20i64);
-    proptest::collection::vec(one, 1..5).prop_map(|sets| {
+    let bounds = (0..10i64, 0..10i64, 1..20i64);
+    proptest::collection::vec(bounds, 1..5).prop_map(|sets| {
         let sets = sets.into_iter().enumerate();
         let text = |(n, (replicas, available, most)): (usize, (i64, i64, i64))| {
             let text = format!("{replicas}/{}@{most}", available.min(replicas));

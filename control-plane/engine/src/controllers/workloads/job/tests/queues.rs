@@ -75,7 +75,7 @@ fn finish(world: &mut World, key: &Key) {
         .state
         .owned_by(&object.meta().uid)
         .chain([object])
-        .filter(|one| one.kind() == Kind::Pod);
+        .filter(|object| object.kind() == Kind::Pod);
     for pod in pods.map(|pod| pod.key().clone()).collect::<Vec<_>>() {
         world.change(&pod, |pod| pod["status"]["phase"] = "Succeeded".into());
     }
