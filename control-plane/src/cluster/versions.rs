@@ -64,3 +64,25 @@ impl Gate for AgentVersion {
         Ok((request, ()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_agent_before_the_previous_release_is_refused() {
+        let cases = [
+            ("skiff-agent/0.2.0", Some(400)),
+            ("skiff-agent/0.3.0", None),
+            ("skiff/0.2.0", None),
+            ("kubectl/v1.33.0", None),
+        ];
+        for (program, expected) in cases {
+            let request = http::Request::get("/api/v1/pods").header(USER_AGENT, program);
+            let refusal = AgentVersion.pass(request.body(Body::empty()).unwrap()).await.err();
+            assert_eq!(refusal.map(|response| response.status().as_u16()), expected, "{program}");
+        }
+    }
+}

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_none, read, root, sources};
 
 /// JSON pointers and indexes by a string, such as `"/spec/nodeName"` and `pod["spec"]`. Use `skiff_objects`.
-const STRING_PATHS: usize = 1141;
+const STRING_PATHS: usize = 1140;
 /// Those that name a part of an object.
-const ROOTED_STRING_PATHS: usize = 698;
+const ROOTED_STRING_PATHS: usize = 696;
 /// Searches in an object's text. They may skip work, and must decide nothing.
-const SUBSTRING_SEARCHES: usize = 54;
+const SUBSTRING_SEARCHES: usize = 49;
 /// `Result<_, String>`. Define an error type.
 const STRING_ERRORS: usize = 249;
 /// `io::Error::other`, whose cause is only text.
-const OTHER_ERRORS: usize = 272;
+const OTHER_ERRORS: usize = 266;
 
 const ROOTS: [&str; 9] =
     ["metadata", "spec", "status", "data", "stringData", "type", "kind", "apiVersion", "items"];

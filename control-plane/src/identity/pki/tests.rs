@@ -137,14 +137,14 @@ fn a_certificate_is_renewed_while_it_is_in_use() {
 
 #[test]
 fn a_joining_server_takes_the_ca_and_no_second_one() {
-    let [first, second, three] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [first, second, third] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let founder = Pki::open(first.path(), &names("one")).unwrap();
     let adopt = |pki: &Pki| Pki::adopt_ca(second.path(), &pki.ca_pem(), &pki.ca_key_pem());
     adopt(&founder).unwrap();
     adopt(&founder).unwrap();
     let joined = Pki::open(second.path(), &names("two")).unwrap();
     assert_eq!(joined.ca_hash(), founder.ca_hash());
-    let other = Pki::open(three.path(), &names("three")).unwrap();
+    let other = Pki::open(third.path(), &names("three")).unwrap();
     let refused = adopt(&other).unwrap_err().to_string();
     assert!(refused.contains("another cluster"), "{refused}");
 }
