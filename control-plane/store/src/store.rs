@@ -218,20 +218,8 @@ impl Store {
     /// Checks that all servers support the storage format that `writes` need. The check also covers joining servers: a
     /// server is listed before it receives any data, and may join only if it supports the cluster's current format.
     fn check_format(&self, writes: &[Write]) -> Result<(), ProposeError> {
-        let Some(newest) = writes.iter().max_by_key(|write| write.format()) else {
-            return Ok(());
-        };
-        let needed = newest.format();
-        // Every version supports the oldest format, so the server list need not be read.
-        if needed <= FORMAT_OLDEST {
-            return Ok(());
-        }
-        let written = self.write_format();
-        if needed > written {
-            let kind = newest.key().kind.info().name;
-            return Err(ProposeError::TooNew { kind, needed, written });
-        }
-        Ok(())
+        // Every version supports the oldest format, so the server list is rarely read.
+        fit_format(writes, FORMAT_OLDEST).or_else(|_| fit_format(writes, self.write_format()))
     }
 
     /// The newest format that all servers support. Cached until the server list changes.
@@ -429,6 +417,17 @@ pub(crate) fn propose(
     }
     inbox.propose(proposals);
     Ok(replies)
+}
+
+/// Refuses all of `writes` if one needs a newer format than the `written` one.
+fn fit_format(writes: &[Write], written: u16) -> Result<(), ProposeError> {
+    match writes.iter().find(|write| write.format() > written) {
+        Some(write) => {
+            let kind = write.key().kind.info().name;
+            Err(ProposeError::TooNew { kind, needed: write.format(), written })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Rejects any write that is too large for a log entry.

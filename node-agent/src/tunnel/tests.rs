@@ -160,24 +160,14 @@ async fn heartbeats_are_sent_at_once_and_every_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_accepts_the_agent_explicitly_or_by_keeping_the_connection() {
-    // Columns: whether the server sends `/welcome` after it requests heartbeats, seconds until the agent considers
-    // itself accepted.
-    for (word, expected) in [(true, 0), (false, 3)] {
-        let (welcome, mut said) = watch::channel(false);
-        let mut sender = agent_of(watch::channel(Revision(0)).1, welcome, None).await;
-        let began = Instant::now();
-        let request = Request::get("http://agent/heartbeats").body(Full::default());
-        let beats = sender.send_request(request.unwrap()).await.unwrap();
-        let listening = tokio::spawn(beats.into_body().collect());
-        assert!(!*said.borrow());
-        if word {
-            ask(&mut sender, Method::GET, "/welcome").await;
-        }
-        said.wait_for(|welcome| *welcome).await.unwrap();
-        assert_eq!(began.elapsed().as_secs(), expected, "word: {word}");
-        listening.abort();
-    }
+async fn only_a_welcome_shows_that_a_server_has_accepted_the_agent() {
+    let (welcome, is_welcome) = watch::channel(false);
+    let mut sender = agent_of(watch::channel(Revision(0)).1, welcome, None).await;
+    let request = Request::get("http://agent/heartbeats").body(Full::default());
+    let _heartbeats = sender.send_request(request.unwrap()).await.unwrap();
+    assert!(!*is_welcome.borrow());
+    ask(&mut sender, Method::GET, "/welcome").await;
+    assert!(*is_welcome.borrow());
 }
 
 #[tokio::test(start_paused = true)]

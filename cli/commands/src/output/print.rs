@@ -277,7 +277,7 @@ mod tests {
             (
                 "gett",
                 "error: unrecognized subcommand 'gett' tip: some similar subcommands exist: 'set', \
-                'agent', 'get'; see --help",
+                'get'; see --help",
             ),
             (
                 "get pods -o table",

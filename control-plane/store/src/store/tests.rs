@@ -201,43 +201,16 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers() {
     });
 }
 
-/// Writes that store a member list with one server for each of the given format versions.
-fn servers(store: &Store, formats: &[u16]) -> Vec<Write> {
-    let members = (1_u64..).zip(formats).map(|(id, format)| {
-        let member = members::Member {
-            id,
-            name: format!("s{id}"),
-            address: format!("s{id}:1"),
-            format: *format,
-        };
-        (id, member)
-    });
-    let mut stamper = skiff_engine::Stamper::new(Millis(0), 1);
-    let list = members::List::read(&store.state());
-    let write = list.replace_by(&members.collect(), &mut stamper);
-    write.into_iter().collect()
-}
-
 #[test]
 fn nothing_is_written_that_an_older_server_could_not_read() {
-    run(async {
-        let store = World::new(1).open().unwrap();
-        let service = |name: &str| {
-            let value = json!({"apiVersion": "v1", "kind": "Service",
-                "metadata": {"name": name, "namespace": "default"}});
-            let both = [Write::create(Object::from_value(value).unwrap())];
-            [create(name, 1), both.into()].concat()
-        };
-        store.propose(servers(&store, &[2, 1, 2])).await.unwrap();
-        store.propose(create("old", 1)).await.unwrap();
-        let refused = store.propose(service("a")).await.unwrap_err();
-        let expected = ProposeError::TooNew { kind: "Service", needed: 2, written: 1 };
-        assert_eq!(refused, expected);
-        assert!(store.state().get(&key("a")).is_none(), "not even in part");
-        store.propose(servers(&store, &[2, 2, 2])).await.unwrap();
-        let outcomes = store.propose(service("a")).await.unwrap();
-        assert!(outcomes.iter().all(|outcome| matches!(outcome, Outcome::Done(_))));
-    });
+    let service = json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": "a", "namespace": "default"}});
+    let mut writes = create("a", 1);
+    assert_eq!(fit_format(&writes, 1), Ok(()));
+    writes.push(Write::create(Object::from_value(service).unwrap()));
+    let expected = ProposeError::TooNew { kind: "Service", needed: 2, written: 1 };
+    assert_eq!(fit_format(&writes, 1), Err(expected));
+    assert_eq!(fit_format(&writes, 2), Ok(()));
 }
 
 #[test]

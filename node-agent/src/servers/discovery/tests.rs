@@ -51,7 +51,8 @@ fn answers_are_read() {
         (r#"[{"address":"http://a:1"}]"#, Err("the server list contains an invalid address")),
     ];
     for (list, expected) in cases {
-        let answer = serde_json::from_str(&format!(r#"{{"servers":{list},"leader":1}}"#)).unwrap();
+        let answer =
+            serde_json::from_str(&format!(r#"{{"servers":{list},"authorities":[]}}"#)).unwrap();
         let found = read(&answer).map(|s| words(&s)).map_err(|e| e.to_string());
         assert_eq!(found.as_deref().map_err(|e| &**e), expected, "{list}");
     }
