@@ -166,11 +166,11 @@ mod full {
         let developer = with_nodes(1, &[BASE, services].concat());
         developer.world.docker(HOST).busybox_image(BUSYBOX);
         let script = format!(
-            r#"compose={}; $compose up -d; name=$($compose exec -T queue hostname); $compose stop
+            r#"compose={}; $compose up -d; name=$($compose exec -T queue sh -c hostname); $compose stop
             skiff compose import; skiff compose up; same $(inside queue hostname) $name
             skiff compose down; skiff compose up; same $(inside queue hostname) $name
-            skiff clone default copy; same $(skiff compose exec -n copy queue hostname) $name
-            skiff compose up -n copy; same $(skiff compose exec -n copy queue hostname) $name
+            skiff clone default copy; same $(skiff compose exec -n copy queue sh -c hostname) $name
+            skiff compose up -n copy; same $(skiff compose exec -n copy queue sh -c hostname) $name
             skiff scale deployment queue --replicas 0; skiff compose start; same $(inside queue hostname) $name"#,
             skiff_tests::clients::installed("docker-compose/bin/docker-compose").display()
         );

@@ -16,7 +16,8 @@ services:
   db: {<<: *base, volumes: [/scratch]}
   pair: {<<: *base, deploy: {replicas: 2}}
 END
-        skiff cordon n0; skiff compose convert | skiff apply -f -
+        add_label='s|(\nmetadata:\n  name: \S+\n)(  labels:\n)?|\1  labels:\n    compose.skiff.io/project: app\n|g'
+        skiff cordon n0; skiff compose convert | sed -zE "$add_label" | skiff apply -f -
         for service in web db pair; do skiff rollout status deploy/$service --timeout 2m; done
         skiff uncordon n0
         for pod in $(skiff get pods -o name); do skiff exec $pod -- /busybox cp /index.html /data/page; done
@@ -28,7 +29,8 @@ END
         "says 'The files of db in /scratch are carried over' env WORD=-b skiff compose up
         grep 'of pod pair-.* in /data cannot be carried over' ~/output
         {has_files}
-        echo after a rollback; skiff rollback --yes; {has_files}
+        # `convert` does not record the digest of the image.
+        echo after a rollback; skiff rollback --yes --force; {has_files}
         echo after the next release; skiff compose up; {has_files}"
     ));
     developer.eventually("says anonymous-data skiff volume ls -A");
