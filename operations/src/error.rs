@@ -52,6 +52,11 @@ pub enum Error {
     /// A release could not be tried.
     #[error("not rehearsed, and production is unchanged: {0}")]
     NotRehearsed(Box<Self>),
+    /// A release that may change data has stopped, because its restore point has failed.
+    #[error(
+        "cannot take the restore point, so the release has not begun: {0}. --max-pause allows a longer pause, and --no-restore-point goes on without a point"
+    )]
+    NoRestorePoint(Box<Self>),
     /// Another command still works on the project.
     #[error("a command of {0} still works on the project; see `skiff releases`")]
     Busy(String),
@@ -105,6 +110,8 @@ pub enum Fault {
     Restarted,
     /// Its new version answers worse than the running one. The text is the request and its result.
     BadAnswer(String),
+    /// Its new version answers 403 or 404 for a page that the running one serves. The text is as above.
+    PageGone(String),
     /// The requests of its visitors fail, which they did not before.
     RouteFailing,
     /// Someone else has changed its workload meanwhile.
@@ -190,6 +197,11 @@ pub enum Refusal {
         "the project has changed since release {0}; choose a release from `skiff releases` for `skiff rollback`"
     )]
     Superseded(u32),
+    /// Another command has changed the project after this one's plan was made.
+    #[error(
+        "nothing was changed, because another command has changed the project meanwhile, which is at release {0} now; see `skiff releases`, and repeat this command if it is still right"
+    )]
+    ChangedMeanwhile(u32),
 }
 
 impl From<ClientError> for Error {
@@ -219,6 +231,9 @@ impl Fault {
                     "the new version of {service} answers worse than the previous one: {answer}"
                 )
             }
+            Self::PageGone(answer) => format!(
+                "the new version of {service} answers worse than the previous one: {answer}; if that page was removed on purpose, name another with `check` in x-skiff"
+            ),
             Self::RouteFailing => format!("requests to the new version of {service} fail"),
             Self::Replaced => format!(
                 "another command has replaced this version of {service}; see `skiff history`"

@@ -4,11 +4,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | `view` | typed views of a project's objects |
-//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
-//! | `project`, `store`, `lease`, `observe` | read and write the objects, the record and the lease |
-//! | `attempt`, `check`, `switch`, `rollback`, `undo` | carry out the steps |
+//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
+//! | `machine`, `ledger` | pure: what a state machine reads, records and asks for |
+//! | `opening`, `releasing`, `switch`, `taking_back`, `returning` | pure: the state machines |
+//! | `executor` | performs their actions |
+//! | `project`, `store`, `lease`, `observe`, `check`, `points` | the requests behind those actions |
+//! | `attempt`, `rehearsal`, `rollback`, `undo`, `removal`, `restoring`, `failure` | what commands call, and get back |
 //! | `dependencies` | the recorded order of `depends_on` |
-//! | `points`, `back_with_data`, `rehearsal` | what a release does with data, through the server |
 
 mod attempt;
 mod back;
@@ -17,32 +19,43 @@ mod basis;
 mod carried;
 mod check;
 pub mod dependencies;
+mod executor;
+mod failure;
 mod identity;
 mod judge;
 mod lease;
+mod ledger;
+mod machine;
 mod observe;
+mod opening;
 mod order;
 mod points;
 mod project;
 mod rehearsal;
+mod releasing;
 mod removal;
 mod restoring;
+mod returning;
 mod rollback;
 mod snapshot;
 mod store;
 mod switch;
+mod taking_back;
 mod target;
 #[cfg(test)]
 mod tests;
 mod undo;
 pub mod view;
 
-pub use attempt::{Aftermath, Attempt, Failure, Intent, Options};
+pub use attempt::Attempt;
 pub use back::{Goal, Return};
-pub use back_with_data::DataRollback;
 pub use basis::Basis;
+pub use failure::{Aftermath, Failure};
+pub use ledger::Intent;
 pub use project::{LABEL_VERSION, Project, SERVICE_KINDS};
+pub use releasing::Options;
 pub use restoring::restore;
+pub use returning::{Decision, RollbackOptions};
 pub use rollback::Rollback;
 pub use switch::Running;
 pub use target::{CHECK, Dependency, Role, Service, Target, Until};

@@ -1,7 +1,7 @@
 # A project `app` for the shell of developer.sh: a site and a worker that share uploads, and a migration that logs its
 # runs there.
 
-# version NAME [BEHAVIOUR]: writes the source. The behaviour is one of good, 500, no-boot, slow, dies, 500-later,
+# version NAME [BEHAVIOUR]: writes the source. The behaviour is one of good, 500, 404, no-boot, slow, dies, 500-later,
 # bad-migration, slow-migration, bad-worker and breaking: a migration after which every version answers 500.
 version() {
   cat >main.sh <<END
@@ -21,6 +21,7 @@ $b mkdir -p /www/cgi-bin
 status='200 OK'
 case $behaviour in
   500) status='500 Broken'; echo 'KeyError: price' ;;
+  404) status='404 Not Found' ;;
   # Like gunicorn, it listens before it has loaded the program.
   no-boot) $b nc -ll -p 3000 -e $b sleep 9 & $b sleep 4; echo 'No module named stripe'; exit 1 ;;
   slow) status='503 Starting'; ($b sleep 20; echo '200 OK' >/status) & ;;

@@ -138,6 +138,9 @@ pub enum ReleaseData {
         before: ReleaseId,
         /// The claims to save.
         claims: Vec<String>,
+        /// The longest pause of their writers, if the user has chosen one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pause_max_millis: Option<u64>,
     },
     /// Copies the data of a release's point beside the claims.
     Stage(ReleaseId),

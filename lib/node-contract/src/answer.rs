@@ -40,8 +40,12 @@ pub enum Grade {
     ServerError,
     /// 400, a redirect to the same URL, or 404 for a chosen path.
     Rejected,
-    /// Any other response.
+    /// 403 or 404.
+    NoPage,
+    /// Another status from 400. Version 0.3.0 has also reported this for the grades before and after it.
     Answered,
+    /// A status below 400.
+    Served,
     /// The container's health check has replaced the request.
     HealthCheck,
 }
@@ -94,18 +98,22 @@ impl Check {
             400 => Grade::Rejected,
             404 if self.path.is_some() => Grade::Rejected,
             300..400 if is_own => Grade::Rejected,
+            403 | 404 => Grade::NoPage,
+            ..400 => Grade::Served,
             _ => Grade::Answered,
         }
     }
 }
 
 impl Grade {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 8] = [
         Self::NoAnswer,
         Self::Unavailable,
         Self::ServerError,
         Self::Rejected,
+        Self::NoPage,
         Self::Answered,
+        Self::Served,
         Self::HealthCheck,
     ];
 
@@ -117,7 +125,9 @@ impl Grade {
             Self::Unavailable => "Unavailable",
             Self::ServerError => "ServerError",
             Self::Rejected => "Rejected",
+            Self::NoPage => "NoPage",
             Self::Answered => "Answered",
+            Self::Served => "Served",
             Self::HealthCheck => "HealthCheck",
         }
     }
@@ -128,10 +138,11 @@ impl Grade {
     pub fn may_replace(self, running: Self) -> bool {
         let rank = |grade| match grade {
             Self::Unavailable => Self::ServerError,
-            Self::HealthCheck => Self::Answered,
+            Self::NoPage | Self::Served | Self::HealthCheck => Self::Answered,
             Self::NoAnswer | Self::ServerError | Self::Rejected | Self::Answered => grade,
         };
-        rank(self) >= rank(running)
+        let loses_page = self == Self::NoPage && running == Self::Served;
+        rank(self) >= rank(running) && !loses_page
     }
 }
 
@@ -179,7 +190,10 @@ mod tests {
             ("a relative loop", "200", "302 /", false),
             ("a login page", "200", "302 /login", true),
             ("basic authentication", "200", "401", true),
-            ("an API without a root", "200", "404", true),
+            ("an API without a root", "404", "404", true),
+            ("a lost route", "200", "404", false),
+            ("an empty directory", "302 /login", "403", false),
+            ("a password that is no longer asked", "401", "404", true),
             ("only WebSockets", "400", "400", true),
             ("only gRPC", "", "", true),
             ("an installer", "503", "503", true),

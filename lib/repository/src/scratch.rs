@@ -13,7 +13,7 @@ use tempfile::SpooledTempFile;
 use crate::context;
 use crate::format::Id;
 
-/// Disk space that backups and restores leave free, in bytes.
+/// Disk space that backups and restores leave free, in bytes. A small disk keeps a twentieth.
 const RESERVE: u64 = 256 << 20;
 /// A [`Buffer`] moves to disk at this size. Each level of a directory tree holds up to two.
 const IN_MEMORY_MAX: usize = 64 << 10;
@@ -43,7 +43,7 @@ pub(crate) fn file(dir: &Path) -> io::Result<File> {
 
 /// Fails if writing `bytes` would leave the disk nearly full.
 pub(crate) fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
-    check_reserve(dir, bytes, RESERVE)
+    check_reserve(dir, bytes, RESERVE.min(Space::of(dir)?.total_bytes / 20))
 }
 
 pub(crate) fn check_reserve(dir: &Path, bytes: u64, reserve: u64) -> io::Result<()> {

@@ -20,6 +20,7 @@ pub const BATCH_MAX: usize = 16;
 /// Maximum size of a batch of several reads. Server and worker hold it in memory, as they would one pack.
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 /// Disk space that packs leave free. It includes room for the temporary files of pruning, in case a server shares the disk.
+/// A small disk keeps a tenth.
 const RESERVE: u64 = 512 << 20;
 /// Packs also leave a tenth of the disk free, up to this much. Below that, the node's trash would be purged.
 const TRASH_RESERVE_MAX: u64 = 2 << 30;
@@ -203,8 +204,9 @@ impl Directory {
         }
         // Locks and index files may use the reserve, so that a full repository can be pruned.
         if matches!(name, Name::File(Kind::Pack, _)) {
-            let trash = TRASH_RESERVE_MAX.min(Space::of(&self.0)?.total_bytes / 10);
-            scratch::check_reserve(&self.0, bytes.len() as u64, RESERVE + trash)?;
+            let tenth = Space::of(&self.0)?.total_bytes / 10;
+            let reserve = RESERVE.min(tenth) + TRASH_RESERVE_MAX.min(tenth);
+            scratch::check_reserve(&self.0, bytes.len() as u64, reserve)?;
         }
         let mut draft = tempfile::NamedTempFile::new_in(drafts)?;
         draft.write_all(bytes)?;

@@ -152,7 +152,7 @@ impl Tunnel {
             (Ok(capture), Ok(paused)) => in_background(|| capture.send(to)).map(|()| paused),
             (Err(error), _) | (_, Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
                 let why = format!(
-                    "cannot read the changed files within a pause of {limit:?}; allow a longer pause, use a backup hook, or use the class `replicated`"
+                    "cannot read the changed files within a pause of {limit:?}; allow a longer pause, or use the class `replicated`"
                 );
                 Err(io::Error::new(error.kind(), why))
             }

@@ -61,10 +61,7 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
         (Goal::Previous | Goal::Number(_), None) if basis.live.is_empty() => {
             return Err(Refusal::NoRelease(basis.namespace.clone()));
         }
-        (Goal::Number(number), _) => {
-            let found = record.good().find(|release| release.number == number);
-            found.ok_or(Refusal::NoSuchRelease(number))?
-        }
+        (Goal::Number(number), _) => basis.release(number)?,
         (Goal::Previous, None) => return Err(Refusal::NoEarlierRelease),
         (Goal::Previous, Some(current)) if has_leftovers => current,
         (Goal::Previous, Some(current)) => {
@@ -75,8 +72,8 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
             found.ok_or(Refusal::NoEarlierRelease)?
         }
         (Goal::Before(number), _) => match before(record, number, has_leftovers)? {
-            Ok(release) => release,
-            Err(other) => return Ok(other),
+            Return::To(earlier) => basis.release(earlier)?,
+            other @ (Return::Removal | Return::Nothing) => return Ok(other),
         },
     };
     if found.namespace != basis.namespace {
@@ -85,20 +82,16 @@ pub(super) fn choose(basis: &Basis, goal: Goal) -> Result<Return, Refusal> {
     Ok(Return::To(found.number))
 }
 
-/// The release that undoing another returns to, or what happens instead.
-fn before(
-    record: &Record,
-    number: u32,
-    has_leftovers: bool,
-) -> Result<Result<&Release, Return>, Refusal> {
+/// What undoing a release comes to.
+fn before(record: &Record, number: u32, has_leftovers: bool) -> Result<Return, Refusal> {
     let mut all = record.items.iter();
     let undone = all.find(|release| release.number == number);
     let undone = undone.ok_or(Refusal::NoSuchRelease(number))?;
     if undone.outcome != Outcome::Succeeded {
         if !has_leftovers || record.attempts().all(|release| release.number != number) {
-            return Ok(Err(Return::Nothing));
+            return Ok(Return::Nothing);
         }
-        return Ok(record.current().ok_or(Return::Removal));
+        return Ok(record.current().map_or(Return::Removal, |current| Return::To(current.number)));
     }
     let is_running = |current: &Release| {
         current.content == undone.content || origin(record, current) == origin(record, undone)
@@ -113,8 +106,8 @@ fn before(
         |release: &Release| release.number < number && release.action == Action::Adopted;
     let is_complete = record.good().count() < KEPT && !record.good().any(is_adopted);
     match record.good().find(is_earlier) {
-        Some(former) => Ok(Ok(former)),
-        None if is_complete => Ok(Err(Return::Removal)),
+        Some(former) => Ok(Return::To(former.number)),
+        None if is_complete => Ok(Return::Removal),
         None => Err(Refusal::NoEarlierRelease),
     }
 }
@@ -139,6 +132,23 @@ pub(super) struct Restoration<'a> {
     pub(super) replicas: BTreeMap<String, i32>,
     /// The services that stay as they are.
     pub(super) kept: &'a BTreeSet<String>,
+    /// The pods of the migrations that were not seen to end.
+    pub(super) migrations: BTreeSet<&'a str>,
+}
+
+impl Basis {
+    /// What brings back the release with this snapshot and this number.
+    pub(super) fn restoration(&self, snapshot: &Snapshot, number: u32) -> Target {
+        let restoration = Restoration {
+            snapshot,
+            namespace: &self.namespace,
+            live: &self.live,
+            replicas: replicas_after(self.record.items.iter(), number),
+            kept: &BTreeSet::new(),
+            migrations: self.record.unfinished_migrations().collect(),
+        };
+        restoration.target()
+    }
 }
 
 impl Restoration<'_> {
@@ -229,8 +239,7 @@ impl Restoration<'_> {
     /// Whether the snapshot lacks a stored object. A failed pod stays for its logs, and a migration runs to its end.
     fn is_leaving(&self, (key, object): &Stored) -> bool {
         let pod = Pod::of(object);
-        let is_migrating =
-            pod.spec().restart_policy() == "Never" && pod.status().phase() == "Running";
+        let is_migrating = self.migrations.contains(&*key.name) && view::is_running(pod);
         SERVICE_KINDS.contains(&key.kind)
             && !self.snapshot.objects.contains_key(&id(key))
             && service_of(object).is_none_or(|service| !self.kept.contains(&service))
@@ -239,8 +248,8 @@ impl Restoration<'_> {
     }
 }
 
-/// The services that a failed release does not take back by itself. An exclusive one may have changed its files for the
-/// new image. One whose image was loaded again under the same name has no former image.
+/// The services that a failed release does not take back by itself. An exclusive one without a host name may be a
+/// database, which may have upgraded its files for the new image. One whose image was loaded again under the same name has no former image.
 pub(super) fn kept(
     snapshot: &Snapshot,
     live: &[Stored],
@@ -254,7 +263,8 @@ pub(super) fn kept(
         let image = new.image();
         let former = Template::of(former).image();
         let is_reloaded = image.name == former.name && image.digest != former.digest;
-        let has_opened = new.is_exclusive(live) && started.contains(&*key.name);
+        let is_site = snapshot.objects.contains_key(&id(&Key::new(Kind::Ingress, "", &key.name)));
+        let has_opened = !is_site && new.is_exclusive(live) && started.contains(&*key.name);
         is_reloaded && !view::starts_first(object) || image.is_other_than(&former) && has_opened
     };
     let kept = live.iter().filter(is_kept);

@@ -6,14 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
+use skiff_engine::policy::anonymous;
 use skiff_engine::policy::release::{Action, Image, Outcome, Record, Release, Standing, Step};
 use skiff_objects::Pod;
 
 use super::snapshot::{self, Snapshot, id};
+use super::target::{Service, Target};
 use super::view::{self, Template, is_workload};
 use super::{Stored, find};
+use crate::Refusal;
 use crate::objects::merge::LAST_APPLIED;
-use crate::objects::write::copy;
+use crate::objects::write::{Desired, copy};
 
 /// How many good releases are kept, and how many failed attempts besides.
 pub(super) const KEPT: usize = 10;
@@ -37,6 +40,19 @@ pub(super) fn mark(live: Option<&Value>) -> String {
 }
 
 impl Basis {
+    /// For a command that has the lease, or writes nothing. `snapshot` is that of the current release.
+    pub(super) fn new(
+        namespace: &str,
+        record: Record,
+        snapshot: Snapshot,
+        live: Vec<Stored>,
+    ) -> Self {
+        let mut basis = Self { record, live, namespace: namespace.to_owned(), snapshot };
+        basis.record.interrupt();
+        basis.settle();
+        basis
+    }
+
     /// Whether none of its services exists, as after `down`.
     #[must_use]
     pub fn is_down(&self) -> bool {
@@ -70,6 +86,39 @@ impl Basis {
         view::replicas(find(&self.live, &key)?)
     }
 
+    /// A good release.
+    pub(super) fn release(&self, number: u32) -> Result<&Release, Refusal> {
+        let found = self.record.good().find(|release| release.number == number);
+        found.ok_or(Refusal::NoSuchRelease(number))
+    }
+
+    /// The names of the claims that may have data.
+    pub(super) fn claims(&self) -> Vec<String> {
+        self.live
+            .iter()
+            .filter(|(key, claim)| {
+                key.kind == Kind::PersistentVolumeClaim && !anonymous::is_empty(claim)
+            })
+            .map(|(key, _)| key.name.to_string())
+            .collect()
+    }
+
+    /// The services with files of their own that a target gives another image.
+    pub(super) fn reopened<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = &'a Service> {
+        target.services.iter().filter(|service| !service.is_scheduled()).filter(|service| {
+            let Some(Desired { key, .. }) = service.workload() else {
+                return false;
+            };
+            let Some(former) = find(&self.live, key).or(self.object(key.kind, &key.name)) else {
+                return false;
+            };
+            let template = service.template();
+            let [new, former] = [template.image(), Template::of(former).image()];
+            let is_reloaded = new.name == former.name && new.digest != former.digest;
+            template.is_exclusive(&self.live) && (is_reloaded || new.is_other_than(&former))
+        })
+    }
+
     pub(super) fn standing(&self) -> Standing {
         if self.is_down() {
             Standing::Down
@@ -97,7 +146,7 @@ impl Basis {
         numbers.max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Keeps of each attempt's list only what it has really left, and drops the oldest releases.
+    /// Removes from [`Release::left`] the objects that no longer carry that attempt's changes. Prunes old releases.
     pub(super) fn settle(&mut self) {
         let is_down = self.is_down();
         let mut seen = BTreeSet::new();
@@ -110,7 +159,8 @@ impl Basis {
                 };
                 let live = find(&self.live, &key);
                 let copied = live.map(|object| copy(key.kind, object));
-                mark(live) == *written
+                // One that is missing may be one that the attempt had yet to create, as after `down`.
+                (mark(live) == *written || live.is_none())
                     && copied.as_ref() != self.snapshot.objects.get(id)
                     && live.map_or(!is_down, |pod| Pod::of(pod).status().phase() != "Failed")
                     && seen.insert(id.clone())
@@ -121,11 +171,14 @@ impl Basis {
 
     fn prune(&mut self) {
         let (mut good, mut failed) = (0, 0);
+        // A rollback finds a restore point only through its release.
+        let needed: Vec<_> =
+            self.record.first_changes_of_data().map(|release| release.number).collect();
         self.record.items.reverse();
         self.record.items.retain(|release| {
             let count = if release.outcome == Outcome::Succeeded { &mut good } else { &mut failed };
             *count += 1;
-            *count <= KEPT || !release.left.is_empty()
+            *count <= KEPT || !release.left.is_empty() || needed.contains(&release.number)
         });
         self.record.items.reverse();
     }

@@ -8,7 +8,7 @@ use skiff_client::Request;
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::network::replica_count;
-use skiff_engine::policy::release::Source;
+use skiff_engine::policy::release::{Release, Source};
 use skiff_objects::AnyObject as _;
 
 use super::basis::Basis;
@@ -34,6 +34,20 @@ impl Basis {
             }
             None => Ok(()),
         }
+    }
+
+    /// Refuses to return to a release whose image has been loaded again under the same name.
+    pub(super) fn check_images(&self, earlier: &Release) -> Result<(), Refusal> {
+        let current = self.images();
+        for (service, then) in &earlier.images {
+            if current
+                .get(service)
+                .is_some_and(|now| then.name == now.name && then.digest != now.digest)
+            {
+                return Err(Refusal::ImageReplaced(then.name.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses to mount other data where a service writes its own now.
@@ -124,6 +138,21 @@ fn all_addresses(basis: &Basis, target: &Target) -> Option<Desired> {
 }
 
 impl Project {
+    /// The whole step. `force` overrides what harms only this project.
+    pub(super) async fn check(
+        &self,
+        basis: &Basis,
+        target: &Target,
+        force: bool,
+    ) -> Result<(), Error> {
+        self.check_objects(basis, target).await?;
+        if !force {
+            basis.check_data(target)?;
+            self.check_plan(basis, target).await?;
+        }
+        Ok(())
+    }
+
     /// The leader's forecast for a target.
     pub(super) async fn forecast(&self, basis: &Basis, target: &Target) -> Result<Plan, Error> {
         let (question, _) = target.question(&basis.live);
@@ -133,7 +162,7 @@ impl Project {
     }
 
     /// Has the server check each write, so that an invalid object stops the release before the valid ones are written.
-    pub(super) async fn check_objects(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
+    async fn check_objects(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
         let all_addresses = all_addresses(basis, target);
         for wanted in target.objects().chain(&all_addresses) {
             let is_written = match find(&basis.live, &wanted.key) {
@@ -151,7 +180,7 @@ impl Project {
     }
 
     /// Refuses a port that is taken, and to stop a service whose successor cannot start.
-    pub(super) async fn check_plan(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
+    async fn check_plan(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
         let stops_first = |service: &&Service| {
             let mut running = basis.live.iter().map(|(key, _)| key);
             running.any(|key| key.kind == Kind::Deployment && *key.name == *service.name)

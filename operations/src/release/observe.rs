@@ -20,11 +20,8 @@ use super::project::Project;
 use super::target::{Role, Service};
 use super::view::{self, APP};
 use crate::Diagnosis;
-use crate::objects::blocking;
 use crate::objects::rollout::{self, State};
 
-/// After this many restarts, which take about ten seconds, a new version counts as broken.
-const RESTARTS_MAX: i64 = 2;
 /// A version that has exited within this time was not stable.
 const STABLE_TIME: Duration = Duration::from_secs(600);
 /// How many lines of a pod's output are shown and recorded, and how many bytes of them at most.
@@ -37,11 +34,11 @@ const TEMPLATE_HASH: &str = "pod-template-hash";
 /// The workloads and pods of some services at one time.
 #[derive(Default)]
 pub(super) struct Observed {
-    deployments: Vec<Value>,
-    sets: Vec<Value>,
-    pods: Vec<Pod>,
+    pub(super) deployments: Vec<Value>,
+    pub(super) sets: Vec<Value>,
+    pub(super) pods: Vec<Pod>,
     /// The Events about health checks that do not exist.
-    events: Vec<Event>,
+    pub(super) events: Vec<Event>,
 }
 
 fn container(pod: &Pod) -> Option<&ContainerStatus> {
@@ -62,14 +59,13 @@ fn last_exit(pod: &Pod) -> Option<(i64, Millis)> {
 }
 
 impl Observed {
-    pub(super) async fn read(project: &Project, services: &[Service]) -> Result<Self, ClientError> {
+    pub(super) async fn read(project: &Project, services: &[String]) -> Result<Self, ClientError> {
         if services.is_empty() {
             return Ok(Self::default());
         }
         let client = &project.client;
         let scope = Some(project.namespace.as_str());
-        let names: Vec<_> = services.iter().map(|service| service.name.as_str()).collect();
-        let own = ListOptions::labels(format!("{APP} in ({})", names.join(",")));
+        let own = ListOptions::labels(format!("{APP} in ({})", services.join(",")));
         let deployments = project.of_kind(Kind::Deployment).await?;
         let sets = client.list(Kind::ReplicaSet, scope, &own).await?.items;
         let pods = client.list(Kind::Pod, scope, &own).await?.items;
@@ -105,7 +101,7 @@ impl Observed {
     }
 
     /// The name of one of a service's ready pods.
-    pub(super) fn ready_pod<'a>(&'a self, service: &'a str) -> Option<&'a str> {
+    fn ready_pod<'a>(&'a self, service: &'a str) -> Option<&'a str> {
         let is_ready = |pod: &&Pod| container(pod).is_some_and(|status| status.ready());
         let pod = self.all_pods(service).find(is_ready)?;
         Some(pod.metadata().name())
@@ -143,9 +139,12 @@ impl Observed {
                 .any(|pod| pod.status().phase() == "Running" || pod.has_ended()),
             is_serving: containers.iter().any(|status| status.ready()),
             restarts: containers.iter().map(|status| status.restart_count()).sum(),
-            keeps_exiting: containers.iter().any(|status| {
-                status.restart_count() >= RESTARTS_MAX && !status.state().has_running()
-            }),
+            exits: containers
+                .iter()
+                .filter(|status| status.restart_count() > 0 && !status.state().has_running())
+                .map(|status| status.restart_count() + 1)
+                .max()
+                .unwrap_or(0),
             answer: answers.min_by_key(|answer| (answer.has_passed, answer.grade)),
         }
     }
@@ -184,7 +183,7 @@ impl Observed {
     }
 
     /// The pod of a service's newest version that has restarted most often, or else one that is not ready.
-    pub(super) fn worst_pod<'a>(&'a self, service: &'a str) -> Option<&'a Pod> {
+    fn worst_pod<'a>(&'a self, service: &'a str) -> Option<&'a Pod> {
         let trouble =
             |pod: &&Pod| container(pod).map(|status| (status.restart_count(), !status.ready()));
         self.pods(service).into_iter().max_by_key(trouble)
@@ -205,8 +204,8 @@ impl Observed {
 }
 
 impl Project {
-    pub(super) async fn delete_pod(&self, pod: &Pod) -> Result<(), ClientError> {
-        let key = self.key(Kind::Pod, pod.metadata().name());
+    pub(super) async fn delete_pod(&self, name: &str) -> Result<(), ClientError> {
+        let key = self.key(Kind::Pod, name);
         let options = skiff_client::DeleteOptions::default();
         match self.client.delete(&key, &options).await {
             Err(error) if !error.is_not_found() => Err(error),
@@ -228,15 +227,18 @@ impl Project {
         String::from_utf8_lossy(end.unwrap_or_default()).into_owned()
     }
 
-    /// Grades a pod's answer through the API's proxy, with the visitors' host name.
-    pub(super) async fn ask(&self, pod: &str, check: &Check) -> Grade {
+    /// Grades the answer of a service's ready pod through the API's proxy, with the visitors' host name.
+    pub(super) async fn ask(&self, observed: &Observed, service: &str, check: &Check) -> Grade {
+        let Some(pod) = observed.ready_pod(service) else {
+            return Grade::NoAnswer;
+        };
         let key = self.key(Kind::Pod, &format!("{pod}:{PORT}"));
         let proxy = object_path(&key, Some(Subresource::Proxy));
         let path = check.path().split('?').next().unwrap_or_default();
         let request = Request::get(format!("{proxy}{path}")).accept("*/*");
         let request = request.query(VISITED_ORIGIN, check.origin());
         match tokio::time::timeout(ANSWER_WAIT, self.client.stream(request)).await {
-            Ok(Ok(_)) => Grade::Answered,
+            Ok(Ok(_)) => Grade::Served,
             // The client gives this reason to a response that is not the API's own.
             Ok(Err(error)) if error.is(Reason::InternalError) => {
                 let code = error.status().map(|status| status.code);
@@ -246,22 +248,21 @@ impl Project {
         }
     }
 
-    /// Why the requests of an Ingress fail, if they do.
-    pub(super) async fn route_problem(&self, ingress: &Key) -> Option<Problem> {
-        let problems = blocking::all(&self.client, ingress).await;
-        problems.into_iter().find(|problem| {
-            let is_of_pod = problem.chain.iter().any(|reference| reference.kind == "Pod");
-            problem.is_alarming() && (problem.cause == Cause::RouteFailing || is_of_pod)
-        })
-    }
-
-    /// Explains an object. Adds the output of `pod` if the explanation has none.
+    /// Explains a failed service's object. Adds the output of its worst pod if the explanation has none.
     pub(super) async fn diagnose(
         &self,
+        observed: &Observed,
+        service: &str,
         key: Option<&Key>,
-        pod: Option<&Pod>,
-        is_relevant: impl Fn(&Problem) -> bool,
+        is_about_new_pods: bool,
     ) -> Diagnosis {
+        let pod = observed.worst_pod(service);
+        let new_pods = observed.pods(service);
+        let is_new = |name: &str| new_pods.iter().any(|pod| pod.metadata().name() == name);
+        let is_relevant = |problem: &Problem| {
+            let mut pods = problem.chain.iter().filter(|reference| reference.kind == "Pod");
+            !is_about_new_pods || pods.all(|pod| is_new(&pod.name))
+        };
         let mut explanation: Option<Explanation> = match key {
             Some(key) => self.client.json(about(protocol::WHY, key)).await.ok(),
             None => None,

@@ -12,9 +12,11 @@ use skiff_node_contract::answer::{Check, Grade};
 use skiff_objects::Pod;
 use tokio::time::{Instant, sleep};
 
-use super::attempt::{Attempt, Intent, Options};
+use super::attempt::Attempt;
+use super::ledger::Intent;
 use super::observe::Observed;
 use super::project::Project;
+use super::releasing::Options;
 use super::switch::Switch;
 use super::target::{Role, Service, Target};
 use super::{find, view};
@@ -131,7 +133,7 @@ impl Attempt {
         project.tell(Progress::Waiting("Cloning the project for a rehearsal...".to_owned()));
         let cloned = project.on_server::<Rehearsal>(&ReleaseData::BeginRehearsal).await;
         let result = match cloned {
-            Ok(clone) if clone.claims == 0 && self.basis().migrates(target) => {
+            Ok(clone) if clone.claims == 0 && target.migrates(&self.basis().live) => {
                 Err(not_rehearsed(DataFailure::NothingToClone.into()))
             }
             Ok(clone) => {
@@ -185,7 +187,7 @@ impl Attempt {
             };
             if service.workload().is_some_and(|desired| find(live, &desired.key).is_some()) {
                 check.former = clone.best_answer(service, &check, Grade::Answered).await?;
-                if check.former < Grade::Answered {
+                if check.former < Grade::NoPage {
                     clone.tell(Progress::Warning(format!(
                         "the answers of {} are not rehearsed: {} fails in the clone before any change. The clone reaches nothing outside its namespace",
                         service.name,
@@ -221,7 +223,7 @@ impl Trial<'_> {
     async fn run(&mut self, parts: &Parts, old: &[Key]) -> Result<(), Error> {
         let began = Instant::now();
         self.write(&parts.migrations).await?;
-        let migrations = self.attempt.release.migrations.iter();
+        let migrations = self.attempt.release().migrations.iter();
         let names =
             migrations.map(|migration| migration.name.clone()).collect::<Vec<_>>().join(", ");
         if !names.is_empty() {
@@ -246,20 +248,25 @@ impl Trial<'_> {
     async fn write(&mut self, target: &Target) -> Result<(), Error> {
         self.attempt.refresh().await?;
         let options = Options { watch: Duration::ZERO, ..self.options };
-        let mut switch = Switch::prepare(self.attempt, target, options).await?;
-        for service in target.services.iter().filter(|_| options.checks_answers) {
-            if let Some((_, check)) = self.checks.get(service.name.as_str()) {
-                switch.check_with(&service.name, check.clone());
-            }
-        }
-        Box::pin(switch.run(self.attempt)).await.map(drop)
+        let checks = self
+            .checks
+            .values()
+            .filter(|(service, _)| {
+                options.checks_answers && target.service(&service.name).is_some()
+            })
+            .map(|(service, check)| (service.name.clone(), check.clone()))
+            .collect();
+        let switch = Switch::new(Arc::new(target.clone()), options).with_checks(checks);
+        self.attempt.0.run(switch).await.map(drop)
     }
 
     /// Starts the old code again, as a rollback would. Returns how it fails on the migrated data.
     async fn harm_to_old_code(&self, parts: &Parts, old: &[Key]) -> Result<Option<String>, Error> {
         let Project { client, observer, .. } = self.clone;
         let deadline = Some(Instant::now() + self.options.timeout);
-        let observed = Observed::read(self.clone, &parts.code.services).await?;
+        let names: Vec<_> =
+            parts.code.services.iter().map(|service| service.name.clone()).collect();
+        let observed = Observed::read(self.clone, &names).await?;
         let is_controlled = |service: &&Service| {
             service.workload().is_some_and(|own| own.key.kind == Kind::Deployment)
         };
@@ -268,7 +275,7 @@ impl Trial<'_> {
             pods.extend(observed.all_pods(&service.name));
         }
         for pod in &pods {
-            self.clone.delete_pod(pod).await?;
+            self.clone.delete_pod(pod.metadata().name()).await?;
         }
         for pod in &pods {
             let key = self.clone.key(Kind::Pod, pod.metadata().name());
@@ -307,11 +314,8 @@ impl Project {
     ) -> Result<Grade, Error> {
         let deadline = Instant::now() + ANSWER_TIME;
         loop {
-            let observed = Observed::read(self, std::slice::from_ref(service)).await?;
-            let answer = match observed.ready_pod(&service.name) {
-                Some(pod) => self.ask(pod, check).await,
-                None => Grade::NoAnswer,
-            };
+            let observed = Observed::read(self, std::slice::from_ref(&service.name)).await?;
+            let answer = self.ask(&observed, &service.name, check).await;
             if answer.may_replace(wanted) || Instant::now() >= deadline {
                 return Ok(answer);
             }

@@ -26,7 +26,7 @@ impl Project {
     pub async fn former_claims(&self) -> Result<BTreeSet<String>, Error> {
         let mut names = BTreeSet::new();
         for release in self.releases().await?.good() {
-            let snapshot = self.snapshot(release).await?;
+            let snapshot = self.snapshot(&release.content).await?;
             for (_, object) in snapshot.iter(&self.namespace) {
                 names.extend(Template::of(object).spec().claim_names().map(str::to_owned));
             }

@@ -1,20 +1,22 @@
-//! Returns a project to an earlier release, as a release of its own, or removes its services.
+//! Plans a return to an earlier release, and carries it out as a release of its own. Also removes a project's services.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use skiff_api::Kind;
 use skiff_diagnosis::plan::Plan;
-use skiff_engine::policy::release::{Action, Outcome, Release};
-use tokio::time::Instant;
+use skiff_engine::policy::release::{Outcome, Release};
 
-use super::Stored;
-use super::attempt::{Aftermath, Attempt, Failure, Intent, Options};
-use super::back::{self, Goal, Restoration, Return};
+use super::back::{Goal, Return};
 use super::basis::Basis;
+use super::executor::Executor;
+use super::failure::Failure;
+use super::lease::Clock;
 use super::project::Project;
+use super::returning::{Decision, Removing, Returning, RollbackOptions};
+use super::snapshot::Snapshot;
 use super::target::Target;
-use crate::objects::delete;
+use super::{Stored, back_with_data};
 use crate::{Error, Refusal};
 
 const NOTHING: &str = "The failed release has left nothing to take back.";
@@ -22,26 +24,25 @@ const NOTHING: &str = "The failed release has left nothing to take back.";
 /// What a rollback would do.
 #[derive(Debug)]
 pub struct Rollback {
-    /// Where it returns to.
-    pub to: Return,
-    /// The leader's forecast. Its notes name the migrations whose changes stay.
+    /// What to carry out.
+    pub decision: Decision,
+    /// The leader's forecast. Its notes say what happens to the data and the variables.
     pub plan: Plan,
 }
 
-impl Return {
+impl Decision {
     /// What to ask before it is carried out.
     #[must_use]
-    pub fn question(self, project: &str) -> String {
-        match self {
-            Self::To(number) => format!("Return {project} to release {number}?"),
-            Self::Removal => format!("Remove the services of {project}?"),
-            Self::Nothing => NOTHING.to_owned(),
+    pub fn question(&self, project: &str) -> String {
+        match self.to {
+            Return::To(number) if self.data.is_some() => {
+                format!("Return the code and the data of {project} to release {number}?")
+            }
+            Return::To(number) => format!("Return {project} to release {number}?"),
+            Return::Removal => format!("Remove the services of {project}?"),
+            Return::Nothing => NOTHING.to_owned(),
         }
     }
-}
-
-fn is_data((key, _): &Stored) -> bool {
-    key.kind == Kind::PersistentVolumeClaim
 }
 
 impl Project {
@@ -52,7 +53,7 @@ impl Project {
     pub async fn plan_rollback(&self, goal: Goal) -> Result<Rollback, Error> {
         let basis = Box::pin(self.preview()).await?;
         let mut rollback = Box::pin(self.plan_code(&basis, goal)).await?;
-        if let Return::To(number) = rollback.to {
+        if let Return::To(number) = rollback.decision.to {
             rollback.plan.notes.extend(lasting_migrations(&basis, number));
             let is_later_with_data =
                 |release: &Release| release.number > number && release.data_before.is_some();
@@ -64,92 +65,87 @@ impl Project {
         Ok(rollback)
     }
 
-    pub(super) async fn plan_code(&self, basis: &Basis, goal: Goal) -> Result<Rollback, Error> {
-        let to = back::choose(basis, goal)?;
-        let target = match to {
-            Return::To(number) => self.restoration(basis, number).await?.1,
+    /// Forecasts a rollback with data. `number` is the release to return to, and `before` the one whose point to use. By
+    /// default, the last change of data is taken back.
+    ///
+    /// # Errors
+    /// If there is no such release or point.
+    pub async fn plan_data_rollback(
+        &self,
+        number: Option<u32>,
+        before: Option<u32>,
+    ) -> Result<Rollback, Error> {
+        let basis = Box::pin(self.preview()).await?;
+        if basis.record.items.is_empty() {
+            return Err(Refusal::NoRelease(self.namespace.clone()).into());
+        }
+        let points = self.restore_points().await?;
+        let choice = back_with_data::choose(&basis.record, &points, number, before)?;
+        let mut rollback = Box::pin(self.plan_code(&basis, Goal::Number(choice.to))).await?;
+        let now = Clock::read(&self.client).await?.now();
+        rollback.plan.notes.extend(choice.describe(&basis, &points, now));
+        rollback.decision.data = Some(choice);
+        Ok(rollback)
+    }
+
+    async fn plan_code(&self, basis: &Basis, goal: Goal) -> Result<Rollback, Error> {
+        let decision = Decision::new(basis, goal)?;
+        let mut notes = Vec::new();
+        let target = match decision.to {
+            Return::To(number) => {
+                let earlier = basis.release(number)?;
+                // An adopted release is not stored yet.
+                let snapshot = if basis.record.current() == Some(earlier) {
+                    basis.snapshot.clone()
+                } else {
+                    self.snapshot(&earlier.content).await?
+                };
+                notes = returning_variables(&Snapshot::of(&basis.live), &snapshot);
+                basis.restoration(&snapshot, number)
+            }
             Return::Removal => {
-                let leaving = basis.live.iter().filter(|stored| !is_data(stored));
-                Target {
-                    leaving: leaving.map(|(key, _)| key.clone()).collect(),
-                    ..Target::default()
-                }
+                let mut leaving: Vec<_> = basis.live.iter().map(|(key, _)| key.clone()).collect();
+                leaving.retain(|key| key.kind != Kind::PersistentVolumeClaim);
+                Target { leaving, ..Target::default() }
             }
             Return::Nothing => Target::default(),
         };
-        let plan = self.forecast(basis, &target).await?;
-        Ok(Rollback { to, plan })
+        let mut plan = self.forecast(basis, &target).await?;
+        plan.notes.extend(notes);
+        Ok(Rollback { decision, plan })
     }
 
-    async fn restoration(&self, basis: &Basis, number: u32) -> Result<(Release, Target), Error> {
-        let release = basis.record.good().find(|release| release.number == number);
-        let release = release.ok_or(Refusal::NoSuchRelease(number))?;
-        let snapshot = if basis.record.current() == Some(release) {
-            basis.snapshot.clone()
-        } else {
-            self.snapshot(release).await?
-        };
-        let restoration = Restoration {
-            snapshot: &snapshot,
-            namespace: &self.namespace,
-            live: &basis.live,
-            replicas: back::replicas_after(basis.record.items.iter(), number),
-            kept: &BTreeSet::new(),
-        };
-        Ok((release.clone(), restoration.target()))
-    }
-
-    /// Carries out a rollback, and returns its result as a sentence. `force` skips the checks.
+    /// Carries out a rollback. Returns what it has come to, and that as a sentence.
     ///
     /// # Errors
     /// Why it has failed, and what runs now.
     pub async fn carry_out(
         &self,
-        to: Return,
-        timeout: Duration,
-        force: bool,
-    ) -> Result<String, Box<Failure>> {
-        let name = &self.name;
-        match to {
-            Return::To(number) => {
-                let own = Box::pin(self.roll_back(number, timeout, force)).await?;
-                Ok(format!(
-                    "{name} runs the code and settings of release {number}, as release {own}."
-                ))
-            }
-            Return::Removal => {
-                Box::pin(self.remove(timeout, is_data)).await.map_err(unchanged)?;
-                Ok(format!("The services of {name} are removed. Its data stays."))
-            }
-            Return::Nothing => Ok(NOTHING.to_owned()),
+        decision: Decision,
+        options: RollbackOptions,
+    ) -> Result<(Return, String), Box<Failure>> {
+        if decision.to == Return::Nothing {
+            return Ok((Return::Nothing, NOTHING.to_owned()));
         }
-    }
-
-    /// Makes a release with the code and settings of an earlier one, and returns its number.
-    async fn roll_back(
-        &self,
-        number: u32,
-        timeout: Duration,
-        force: bool,
-    ) -> Result<u32, Box<Failure>> {
-        let intent = Intent { action: Action::Rollback, ..Intent::default() };
-        let begun = Box::pin(Attempt::begin(self, intent, timeout)).await;
-        let mut attempt = begun.map_err(unchanged)?;
-        let options = Options {
-            timeout,
-            watch: Duration::ZERO,
-            is_patient: true,
-            checks_answers: !force,
-            takes_point: true,
-        };
-        let result = match Box::pin(prepare(&mut attempt, number, force)).await {
-            Ok(target) => Box::pin(attempt.run(&target, options)).await,
-            Err(error) => Err(unchanged(error)),
-        };
-        let own = attempt.release.number;
+        let opened = Box::pin(Executor::open(self, None, options.timeout)).await;
+        let mut executor = opened.map_err(Failure::before_lease)?;
+        let result = executor.run(Returning::new(decision, options)).await;
+        let own = executor.ledger.release.number;
         let message = result.as_ref().err().map(|failure| failure.error.to_string());
-        attempt.end(&message.unwrap_or_default()).await;
-        result.map(|_| own)
+        Box::pin(executor.close(&message.unwrap_or_default())).await;
+        let name = &self.name;
+        let done = result?;
+        let sentence = match done {
+            Return::To(number) if decision.data.is_some() => format!(
+                "{name} runs the code and the data of release {number}, as release {own}. `skiff rollback --with-data` takes that back."
+            ),
+            Return::To(number) => {
+                format!("{name} runs the code and settings of release {number}, as release {own}.")
+            }
+            Return::Removal => format!("The services of {name} are removed. Its data stays."),
+            Return::Nothing => NOTHING.to_owned(),
+        };
+        Ok((done, sentence))
     }
 
     /// Deletes the project's objects, except those that `is_kept`. Its releases stay. Returns all that it has found.
@@ -161,79 +157,51 @@ impl Project {
         timeout: Duration,
         is_kept: impl Fn(&Stored) -> bool,
     ) -> Result<Vec<Stored>, Error> {
-        let (held, mut basis) = self.open(timeout).await?;
-        let project = &held.project;
-        let found = basis.live.clone();
-        let removed = async {
-            if !basis.record.items.is_empty() {
-                project.save_record(&basis.record).await?;
-            }
-            let deadline = Instant::now() + timeout;
-            for leaving in super::dependencies::deletion_order(&found, |stored| !is_kept(stored)) {
-                delete::all(&project.client, &leaving, deadline, &project.observer).await?;
-            }
-            if basis.record.unfinished().is_some() {
-                basis.live.retain(&is_kept);
-                basis.settle();
-                project.save_record(&basis.record).await?;
-            }
-            Ok(())
-        };
-        let removed: Result<(), Error> = Box::pin(removed).await;
-        held.free().await;
+        let mut executor = Box::pin(Executor::open(self, None, timeout)).await?;
+        let found = executor.ledger.basis.live.clone();
+        let removing = Removing::new(&executor.ledger.basis, is_kept, timeout);
+        let removed = executor.run(removing).await;
+        Box::pin(executor.close("")).await;
         removed.map(|()| found)
     }
 }
 
-pub(super) fn unchanged(error: Error) -> Box<Failure> {
-    Box::new(Failure {
-        number: 0,
-        error,
-        aftermath: Aftermath::Unchanged,
-        migrations: Vec::new(),
-        rollback: String::new(),
-    })
-}
-
-pub(super) async fn prepare(
-    attempt: &mut Attempt,
-    number: u32,
-    force: bool,
-) -> Result<Target, Error> {
-    attempt.release.returns_to = Some(number);
-    let basis = attempt.basis();
-    back::choose(basis, Goal::Number(number))?;
-    let (earlier, target) = attempt.project().restoration(basis, number).await?;
-    let current = basis.images();
-    let is_replaced = |name: &String| {
-        let images = earlier.images.get(name).zip(current.get(name));
-        images.is_some_and(|(then, now)| then.name == now.name && then.digest != now.digest)
-    };
-    let mut images = earlier.images.iter();
-    if let Some((_, image)) = images.find(|(name, _)| !force && is_replaced(name)) {
-        return Err(Refusal::ImageReplaced(image.name.clone()).into());
+/// A note for each service whose variables get other values. It names no value.
+pub(super) fn returning_variables(running: &Snapshot, earlier: &Snapshot) -> Vec<String> {
+    let mut notes = Vec::new();
+    let before = earlier.variables();
+    for (service, now) in running.variables() {
+        let Some(then) = before.get(&service) else {
+            continue;
+        };
+        let names: BTreeSet<_> = now.keys().chain(then.keys()).map(String::as_str).collect();
+        let changed: Vec<_> =
+            names.into_iter().filter(|name| now.get(*name) != then.get(*name)).collect();
+        if !changed.is_empty() {
+            notes.push(format!(
+                "It takes back these variables of {service}: {}.",
+                changed.join(", ")
+            ));
+        }
     }
-    attempt.release.source = earlier.source;
-    attempt.release.migrate = earlier.migrate;
-    attempt.release.images = earlier.images;
-    attempt.check(&target, force).await?;
-    Ok(target)
+    notes
 }
 
 /// A note about the one-time steps since a release.
 fn lasting_migrations(basis: &Basis, number: u32) -> Option<String> {
-    let mut newest_first = basis.record.items.iter().rev();
-    let is_restored =
-        |release: &&Release| release.data_before.is_some() && release.returns_to <= Some(number);
-    let restored =
-        newest_first.find(is_restored).filter(|release| release.outcome == Outcome::Succeeded);
-    let since = restored.map_or(number, |release| release.number.max(number));
-    let later = basis.record.items.iter().filter(|release| release.number > since);
-    let applied = later.flat_map(|release| {
-        let all = release.migrations.iter();
-        let applied = all.filter(|migration| migration.succeeded != Some(false));
-        applied.map(|migration| format!("{} in release {}", migration.name, release.number))
-    });
-    let applied = applied.into_iter().collect::<Vec<_>>().join(", ");
-    (!applied.is_empty()).then(|| format!("The data keeps the changes of {applied}."))
+    let releases = &basis.record.items;
+    let since = releases
+        .iter()
+        .rfind(|release| release.data_before.is_some() && release.returns_to <= Some(number))
+        .filter(|release| release.outcome == Outcome::Succeeded)
+        .map_or(number, |release| release.number.max(number));
+    let mut applied = Vec::new();
+    for release in releases.iter().filter(|release| release.number > since) {
+        for migration in &release.migrations {
+            if migration.succeeded != Some(false) {
+                applied.push(format!("{} in release {}", migration.name, release.number));
+            }
+        }
+    }
+    (!applied.is_empty()).then(|| format!("The data keeps the changes of {}.", applied.join(", ")))
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -9,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::{Key, Kind, json};
 use skiff_engine::object::references::config_references;
-use skiff_objects::Pod;
+use skiff_objects::{EnvVar, Pod, Secret};
 
 use super::Stored;
-use super::view::{self};
+use super::view::{self, Template};
 use crate::objects::write::copy;
 
 /// The bytes in one Secret, which holds at most 1 MiB.
@@ -29,6 +31,9 @@ pub(super) struct Snapshot {
     /// The number of pods of each Deployment.
     pub(super) replicas: BTreeMap<String, i32>,
 }
+
+/// The name and the bytes of one Secret of a stored snapshot.
+pub(super) type Part = (String, Vec<u8>);
 
 /// How a record names an object.
 pub(super) fn id(key: &Key) -> String {
@@ -98,12 +103,30 @@ impl Snapshot {
         workloads.map(|(key, _)| key.name.to_string()).collect()
     }
 
+    /// The variables of each service, with their values in Base64.
+    pub(super) fn variables(&self) -> BTreeMap<String, BTreeMap<String, String>> {
+        let value = |variable: &EnvVar| {
+            let reference = variable.value_from().secret_key_ref();
+            let secret = self.objects.get(&id(&Key::new(Kind::Secret, "", reference.name())));
+            let stored = secret.and_then(|secret| Secret::of(secret).data().get(reference.key()));
+            stored.map_or_else(|| STANDARD.encode(variable.value()), str::to_owned)
+        };
+        let mut services = BTreeMap::new();
+        for (key, workload) in self.iter("").filter(|(key, _)| view::is_workload(key)) {
+            let template = Template::of(workload);
+            let variables = template.container().env().iter();
+            let values = variables.map(|variable| (variable.name().to_owned(), value(variable)));
+            services.insert(key.name.to_string(), values.collect());
+        }
+        services
+    }
+
     pub(super) fn has_workloads(&self) -> bool {
         self.iter("").any(|(key, _)| view::is_workload(&key))
     }
 
-    /// The name and the bytes of each Secret that stores it. Equal snapshots share their Secrets.
-    pub(super) fn pack(&self, record: &str) -> Vec<(String, Vec<u8>)> {
+    /// The Secrets that store it. Equal snapshots share their Secrets.
+    pub(super) fn pack(&self, record: &str) -> Vec<Part> {
         let text = serde_json::json!(self).to_string();
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         // Writing to memory does not fail.

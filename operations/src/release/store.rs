@@ -12,13 +12,13 @@ use skiff_objects::AnyObject as _;
 use super::basis::Basis;
 use super::lease::Clock;
 use super::project::Project;
-use super::snapshot::Snapshot;
+use super::snapshot::{Part, Snapshot};
 use super::view::Template;
 use crate::Error;
 use crate::objects::with_retries;
 
 #[derive(Deserialize)]
-struct Part {
+struct StoredPart {
     data: PartData,
 }
 
@@ -105,29 +105,21 @@ impl Project {
 
     /// The record and the objects, for a command that has the lease or writes nothing.
     pub(super) async fn basis(&self) -> Result<Basis, Error> {
-        let mut record = self.record().await?;
-        record.interrupt();
+        let record = self.record().await?;
         let snapshot = match record.current() {
-            Some(current) => self.snapshot(current).await?,
+            Some(current) => self.snapshot(&current.content).await?,
             None => Snapshot::default(),
         };
-        let mut basis = Basis {
-            record,
-            live: self.objects().await?,
-            namespace: self.namespace.clone(),
-            snapshot,
-        };
-        basis.settle();
-        Ok(basis)
+        Ok(Basis::new(&self.namespace, record, snapshot, self.objects().await?))
     }
 
-    pub(super) async fn snapshot(&self, release: &Release) -> Result<Snapshot, Error> {
+    pub(super) async fn snapshot(&self, secrets: &[String]) -> Result<Snapshot, Error> {
         let mut bytes = Vec::new();
         let mut key = self.own_key(Kind::ConfigMap);
-        for name in &release.content {
+        for name in secrets {
             key = self.key(Kind::Secret, name);
             let stored = with_retries(|| self.client.get_opt::<Value>(&key)).await?;
-            let part = stored.and_then(|secret| Part::deserialize(secret).ok());
+            let part = stored.and_then(|secret| StoredPart::deserialize(secret).ok());
             let part = part.and_then(|part| STANDARD.decode(part.data.objects).ok());
             bytes.extend(part.ok_or_else(|| self.damaged(&key))?);
         }
@@ -138,16 +130,13 @@ impl Project {
         Error::Damaged { key: key.clone(), record: self.own_key(Kind::ConfigMap).name.to_string() }
     }
 
-    /// Stores the objects of a release. Returns the names of their Secrets.
-    pub(super) async fn save_snapshot(&self, snapshot: &Snapshot) -> Result<Vec<String>, Error> {
-        let mut names = Vec::new();
-        for (name, bytes) in snapshot.pack(&self.own_key(Kind::ConfigMap).name) {
+    pub(super) async fn save_snapshot(&self, parts: Vec<Part>) -> Result<(), Error> {
+        for (name, bytes) in parts {
             let data = json!({"objects": STANDARD.encode(bytes)});
             let key = self.key(Kind::Secret, &name);
             with_retries(|| self.put(&key, &data)).await?;
-            names.push(name);
         }
-        Ok(names)
+        Ok(())
     }
 
     pub(super) async fn save_record(&self, record: &Record) -> Result<(), Error> {

@@ -195,6 +195,17 @@ impl Target {
         self.shared.iter().chain(own)
     }
 
+    pub(super) fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.name == name)
+    }
+
+    /// Whether it runs a one-time step.
+    pub(super) fn migrates(&self, live: &[Stored]) -> bool {
+        self.services
+            .iter()
+            .any(|service| service.role != Role::Lasting && service.starts_pods(live))
+    }
+
     /// Whether a stored object is deleted, for good or to be created again.
     pub(super) fn deletes(&self, stored: &Stored) -> bool {
         let mut services = self.services.iter();

@@ -1,6 +1,7 @@
 //! Tests the pure steps together, on stored objects in memory.
 
 mod judge;
+mod simulation;
 
 use std::collections::BTreeSet;
 
@@ -144,6 +145,7 @@ impl World {
             live: &self.basis.live,
             replicas: Default::default(),
             kept: &BTreeSet::new(),
+            migrations: BTreeSet::new(),
         };
         let target = restoration.target();
         assert!(target.objects().all(|desired| desired.key.kind != Kind::Pod));
@@ -233,6 +235,7 @@ fn a_service_that_is_being_deleted_is_created_again() {
         live,
         replicas: Default::default(),
         kept: &BTreeSet::new(),
+        migrations: BTreeSet::new(),
     };
     for target in [restoration.changes(), version("a")] {
         assert_eq!(target.question(live).1.last(), Some(&key));

@@ -42,6 +42,13 @@ pub(super) fn answer(pod: &Pod) -> Option<Answer> {
     Answer::from_condition(condition.status(), condition.reason(), condition.message())
 }
 
+/// Whether a pod's program runs, and does not only wait for its next restart.
+pub(super) fn is_running(pod: &Pod) -> bool {
+    let is_waiting =
+        pod.status().container_statuses().iter().any(|status| status.state().has_waiting());
+    pod.status().phase() == "Running" && !is_waiting
+}
+
 /// The name of the service that an object belongs to, unless it is shared.
 #[must_use]
 pub fn service_of(object: &Value) -> Option<String> {

@@ -235,6 +235,9 @@ pub struct DeployArgs {
     /// Command that runs once in the new image before it replaces the old one; '' removes it [default: as last time]
     #[arg(long, value_name = "COMMAND")]
     pub migrate: Option<String>,
+    /// Go on without the flags that a failed deployment had, and that this one lacks
+    #[arg(long)]
+    pub discard_flags: bool,
     /// Platform to build for and to run on, such as linux/arm64 [default: as last time, at first that of most nodes]
     #[arg(long, value_name = "PLATFORM")]
     pub platform: Option<String>,
@@ -313,12 +316,22 @@ pub struct ReleaseArgs {
     /// First try the release on a clone with the present data, and stop if it fails there
     #[arg(long, conflicts_with = "dry_run")]
     pub rehearse: bool,
-    /// Take no restore point before a migration or a new image for a service with a volume
-    #[arg(long)]
-    pub no_restore_point: bool,
+    #[command(flatten)]
+    pub point: PointArgs,
     /// Go on although this may harm the project, and accept any answer of the new version
     #[arg(long)]
     pub force: bool,
+}
+
+/// Arguments for the restore point of a release.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct PointArgs {
+    /// Take no restore point before a migration or a new image for a service with a volume
+    #[arg(long)]
+    pub no_restore_point: bool,
+    /// Longest time for which the restore point may pause the writers of a volume [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = super::parse_timeout, conflicts_with = "no_restore_point")]
+    pub max_pause: Option<Duration>,
 }
 
 /// Arguments of `skiff releases`.
@@ -356,6 +369,8 @@ pub struct RollbackArgs {
     /// Do not ask for confirmation, which without --with-data is asked only on a terminal
     #[arg(short, long)]
     pub yes: bool,
+    #[command(flatten)]
+    pub point: PointArgs,
     /// Go on although this may harm the project, and accept any answer of that release
     #[arg(long)]
     pub force: bool,

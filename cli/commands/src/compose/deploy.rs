@@ -44,30 +44,85 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         variables.extend(given.clone());
         let inherited = basis.inherited().map(|release| release.migrate.clone());
         let migrate = args.migrate.clone().or(inherited).unwrap_or_default();
-        if args.migrate.is_none() {
-            warn_of_dropped_migration(basis, &migrate);
+        if !args.discard_flags {
+            check_failed_flags(basis, &given_flags(args, &given))?;
         }
         let service = service(args, &name, basis, &migrate)?;
         let mut project = Project::single(id.clone(), dir.clone(), service, variables);
         project.migrate = migrate;
         Ok(project)
     };
-    let request =
-        up::Request { id: &id, dir: &dir, files: Vec::new(), args: &up, project: &project };
+    let changing_flags = |basis: &Basis| {
+        let mut flags = given_flags(args, &given);
+        let repeated = repeated_flags(args, &given, &name, basis);
+        flags.retain(|flag| !repeated.contains(flag));
+        flags
+    };
+    let request = up::Request {
+        id: &id,
+        dir: &dir,
+        files: Vec::new(),
+        args: &up,
+        project: &project,
+        changing_flags: &changing_flags,
+    };
     Box::pin(request.run(connection)).await
 }
 
-/// A failed release's flags are not kept, and a user who has fixed its migration may not know that.
-fn warn_of_dropped_migration(basis: &Basis, used: &str) {
-    let mut attempts = basis.record.attempts();
-    if let Some(failed) =
-        attempts.find(|release| !release.migrate.is_empty() && release.migrate != used)
-    {
-        print::warning(&format!(
-            "release {} has failed, so its --migrate {:?} does not run; pass the flag again to keep it",
-            failed.number, failed.migrate
-        ));
+/// The flags that name a setting which later deployments keep.
+fn given_flags(args: &DeployArgs, variables: &Variables) -> Vec<String> {
+    let settings = [
+        ("--host", !args.hosts.is_empty()),
+        ("--no-https", args.no_https),
+        ("--port", args.port.is_some()),
+        ("--replicas", args.replicas.is_some()),
+        ("--migrate", args.migrate.is_some()),
+        ("--env-file", !args.env_files.is_empty()),
+    ];
+    let variables = variables.keys().map(|name| format!("--env {name}"));
+    names_of_true(&settings).chain(variables).collect()
+}
+
+/// The flags whose values the current release has already.
+fn repeated_flags(args: &DeployArgs, given: &Variables, name: &str, basis: &Basis) -> Vec<String> {
+    let object = |kind| basis.object(kind, name).unwrap_or(&Value::Null);
+    let route = Route::of(object(Kind::Ingress));
+    let template = Template::of(object(Kind::Deployment));
+    let port = template.annotations().get(GIVEN_PORT).and_then(|port| port.parse().ok());
+    let settings = [
+        ("--host", args.hosts == route.hosts),
+        ("--no-https", !route.hosts.is_empty() && route.certified.is_empty()),
+        ("--port", args.port == port),
+        ("--replicas", args.replicas.map(i64::from) == basis.replicas(name).map(i64::from)),
+        ("--migrate", args.migrate.as_ref() == basis.inherited().map(|release| &release.migrate)),
+    ];
+    let current = variables(basis, name).unwrap_or_default();
+    let variables = given
+        .iter()
+        .filter(|(name, value)| current.get(*name) == Some(value))
+        .map(|(name, _)| format!("--env {name}"));
+    names_of_true(&settings).chain(variables).collect()
+}
+
+fn names_of_true<'a>(flags: &'a [(&str, bool)]) -> impl Iterator<Item = String> + 'a {
+    flags.iter().filter(|(_, is_true)| *is_true).map(|(flag, _)| (*flag).to_owned())
+}
+
+/// A failed release's settings are not kept, so the fixed code would run without its new key, or without its migration.
+fn check_failed_flags(basis: &Basis, given: &[String]) -> Result<(), CliError> {
+    let inherited = basis.inherited().map(|release| release.number);
+    for failed in basis.record.attempts().take_while(|release| Some(release.number) != inherited) {
+        let mut dropped = failed.flags.clone();
+        dropped.retain(|flag| !given.contains(flag));
+        if !dropped.is_empty() {
+            return Err(CliError::Usage(format!(
+                "release {} has failed, so its {} took no effect; pass that again, or go on without it with --discard-flags",
+                failed.number,
+                dropped.join(", ")
+            )));
+        }
     }
+    Ok(())
 }
 
 fn check_origin(basis: &Basis, name: &str) -> Result<(), CliError> {

@@ -53,6 +53,8 @@ pub(super) struct Request<'a> {
     pub args: &'a UpArgs,
     /// Gives the project, which may keep settings of the current release.
     pub project: &'a dyn Fn(&Basis) -> Result<Project, CliError>,
+    /// Gives the flags that change a setting of the current release.
+    pub changing_flags: &'a dyn Fn(&Basis) -> Vec<String>,
 }
 
 /// A project whose images are built.
@@ -89,6 +91,7 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
         files: project.file_names(),
         args,
         project: &|_| Ok(project.clone()),
+        changing_flags: &|_| Vec::new(),
     };
     if args.release.dry_run || !(args.force_recreate || args.grace.seconds.is_some()) {
         return Box::pin(request.run(connection)).await;
@@ -152,8 +155,9 @@ impl Request<'_> {
         let begun = Box::pin(self.begin(&cluster, source)).await;
         let (mut attempt, prepared) = or_refused(connection, self.args, begun).await?;
         let basis = attempt.basis().clone();
+        attempt.release_mut().flags = (self.changing_flags)(&basis);
         let released = Box::pin(self.release(&cluster, &basis, &mut attempt, prepared)).await;
-        let number = attempt.release.number;
+        let number = attempt.release().number;
         let message = released.as_ref().err().map(CliError::line).unwrap_or_default();
         attempt.end(message.trim_start_matches("error: ")).await;
         let (prepared, running) = released?;
@@ -199,7 +203,7 @@ impl Request<'_> {
         let project = marks::project(cluster, self.id);
         let attempt = Attempt::begin(&project, intent, self.args.release.timeout).await?;
         // Another command may have made the first release meanwhile.
-        let is_first = attempt.release.number == 1;
+        let is_first = attempt.release().number == 1;
         if attempt.basis().record.current().is_none()
             && let Some(other) = project.other_namespace().await
         {
@@ -324,15 +328,15 @@ impl Request<'_> {
         let args = &self.args.release;
         let prepared = match prepared {
             Some(prepared) => prepared,
-            None => Box::pin(self.prepare(cluster, basis, &attempt.release.source)).await?,
+            None => Box::pin(self.prepare(cluster, basis, &attempt.release().source)).await?,
         };
         let project = &prepared.project;
-        attempt.release.migrate.clone_from(&project.migrate);
+        attempt.release_mut().migrate.clone_from(&project.migrate);
         let target = &prepared.target;
         if let Some(kept) = basis.inherited()
             && prepared.images.are_all_kept()
         {
-            attempt.release.source = kept.source.clone();
+            attempt.release_mut().source = kept.source.clone();
         }
         let located = |error| target::locate(error, project, target);
         Box::pin(attempt.check(target, args.force)).await.map_err(located)?;
@@ -342,7 +346,8 @@ impl Request<'_> {
             watch: args.watch.unwrap_or_default(),
             is_patient: project.has_file(),
             checks_answers: !args.force,
-            takes_point: !args.no_restore_point,
+            takes_point: !args.point.no_restore_point,
+            pause_max: args.point.max_pause,
         };
         if args.rehearse && basis.record.current().is_none() {
             print::note("There is nothing to rehearse on, because this is the first release.");

@@ -1,11 +1,10 @@
 //! Prints the progress of an operation, and turns its errors into the CLI's.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use skiff_operations::data::Session;
 use skiff_operations::objects::blocking;
-use skiff_operations::release::{Failure, Project, Return};
+use skiff_operations::release::{Decision, Failure, Project, Return, RollbackOptions};
 use skiff_operations::{Diagnosis, Error, Fault, Observer, Progress};
 
 use super::{apply, why};
@@ -83,16 +82,15 @@ fn show_diagnosis(diagnosis: &Diagnosis) {
     }
 }
 
-/// Returns a project to a release, or to before its first.
+/// Returns a project to a release, or to before its first. Returns what that has come to.
 pub(crate) async fn roll_back(
     project: &Project,
-    to: Return,
-    timeout: Duration,
-    force: bool,
-) -> Result<(), CliError> {
-    let done = Box::pin(project.carry_out(to, timeout, force)).await;
-    print::note(&done.map_err(explain)?);
-    Ok(())
+    decision: Decision,
+    options: RollbackOptions,
+) -> Result<Return, CliError> {
+    let (done, sentence) = Box::pin(project.carry_out(decision, options)).await.map_err(explain)?;
+    print::note(&sentence);
+    Ok(done)
 }
 
 /// Prints what runs after a failed release, and returns its error.
@@ -125,6 +123,7 @@ impl From<Error> for CliError {
             Error::TakenOver
             | Error::Service { .. }
             | Error::Data(_)
+            | Error::NoRestorePoint(_)
             | Error::WorkloadFailed(_)
             | Error::Rehearsal(_)
             | Error::NotRehearsed(_) => Self::Failed(message),

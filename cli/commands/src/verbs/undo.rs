@@ -10,7 +10,7 @@ use skiff_client::{ClientError, Request, request::about};
 use skiff_diagnosis::plan::{ObjectChange, Plan};
 use skiff_engine::journal::undo::STILL_DELETING;
 use skiff_engine::journal::{CommandView, Verb};
-use skiff_operations::release::{Goal, Project, Return, Rollback, Undo};
+use skiff_operations::release::{Goal, Project, Return, Rollback, RollbackOptions, Undo};
 
 use super::history::{object_key, server_time};
 use super::operation;
@@ -187,23 +187,23 @@ async fn roll_back(
     args: &UndoCommandArgs,
 ) -> Result<(), CliError> {
     let id = command.id;
-    let Rollback { to, mut plan } = Box::pin(project.plan_rollback(goal)).await?;
+    let Rollback { decision, mut plan } = Box::pin(project.plan_rollback(goal)).await?;
     plan.undoes = Some(command);
     super::plan::show(&plan, args.output)?;
     check_plan(&plan, id, named_namespace(cluster), args)?;
     if args.dry_run {
         return Ok(());
     }
-    let asks = !args.yes && to != Return::Nothing;
-    if asks && !print::confirm(&to.question(&project.name), "nothing was undone")? {
+    let asks = !args.yes && decision.to != Return::Nothing;
+    if asks && !print::confirm(&decision.question(&project.name), "nothing was undone")? {
         return Err(CliError::usage("nothing was undone"));
     }
     if args.output.is_some() {
         // Standard output has only the plan.
         project.observer = std::sync::Arc::new(drop);
     }
-    operation::roll_back(&project, to, args.timeout, false).await?;
-    if to != Return::Nothing {
+    let done = operation::roll_back(&project, decision, RollbackOptions::new(args.timeout)).await?;
+    if done != Return::Nothing {
         print::note(&format!("Command {id} is undone."));
     }
     Ok(())

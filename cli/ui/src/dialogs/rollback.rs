@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use maud::html;
-use skiff_operations::release::{Goal, Project, Return, Undo};
+use skiff_operations::release::{Goal, Project, Return, RollbackOptions, Undo};
 use skiff_operations::{Observer, Progress};
 use skiff_util::Chain;
 
@@ -55,20 +55,21 @@ impl Dialog<'_> {
 
     async fn return_to(&self, project: Project, goal: Goal) -> Outcome<()> {
         let rollback = Box::pin(project.plan_rollback(goal)).await?;
-        let to = rollback.to;
+        let decision = rollback.decision;
         if self.form.get("step") != "apply" {
             let content =
-                html! { p { (to.question(&project.name)) } (reports::plan(&rollback.plan)) };
-            let label = (to != Return::Nothing).then_some("Confirm");
+                html! { p { (decision.question(&project.name)) } (reports::plan(&rollback.plan)) };
+            let label = (decision.to != Return::Nothing).then_some("Confirm");
             self.ask(&content, label, reports::is_dangerous(&rollback.plan));
             return Ok(());
         }
         // A task of its own, so that closing the dialog does not interrupt the release.
-        let work =
-            tokio::spawn(async move { Box::pin(project.carry_out(to, TIMEOUT, false)).await });
+        let work = tokio::spawn(async move {
+            Box::pin(project.carry_out(decision, RollbackOptions::new(TIMEOUT))).await
+        });
         self.show(&html! {
             @match work.await? {
-                Ok(result) => p.result role="status" { (result) },
+                Ok((_, result)) => p.result role="status" { (result) },
                 Err(failure) => {
                     p.error role="alert" { (Chain(&failure.error).to_string()) }
                     @for line in failure.advice() { p { (line) } }

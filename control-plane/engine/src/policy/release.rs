@@ -84,6 +84,9 @@ pub struct Release {
     pub services: Vec<String>,
     /// The command of `skiff deploy --migrate`.
     pub migrate: String,
+    /// The flags of `skiff deploy` by which it differs from the release before it, such as `--env KEY`, without values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub flags: Vec<String>,
     /// The one-time steps that it has started.
     pub migrations: Vec<Migration>,
     /// The number of pods that a service had before this release changed it.
@@ -280,6 +283,32 @@ impl Record {
         if last.outcome != Outcome::Running { found } else { None }
     }
 
+    /// Since the last good release, the first attempt that has started a migration, and the first that has given a service
+    /// with files a new image. Only their restore points lack those changes.
+    pub fn first_changes_of_data(&self) -> impl Iterator<Item = &Release> {
+        let migrated = self.attempts().filter(|release| !release.migrations.is_empty()).last();
+        let opened = self
+            .attempts()
+            .filter(|release| release.opens_data && release.step >= Step::Switch)
+            .last();
+        migrated.into_iter().chain(opened)
+    }
+
+    /// The pods of the attempts' migrations that were not seen to end.
+    pub fn unfinished_migrations(&self) -> impl Iterator<Item = &str> {
+        self.attempts().flat_map(Release::unfinished_migrations)
+    }
+
+    /// Notes how a migration's pod has ended. It belongs to the last attempt that has started a pod of this name.
+    pub fn end_migration(&mut self, name: &str, has_succeeded: bool, output: &str) {
+        let has_started = |release: &&mut Release| {
+            release.migrations.iter().any(|migration| migration.name == name)
+        };
+        if let Some(release) = self.items.iter_mut().rfind(has_started) {
+            release.end_migration(name, has_succeeded, output);
+        }
+    }
+
     /// Marks the attempts without an end as interrupted. Call it when no command has the lease.
     pub fn interrupt(&mut self) {
         for release in &mut self.items {
@@ -315,6 +344,24 @@ impl Release {
             (Action::Rollback, Some(number)) => format!("{outcome} (rollback to {number})"),
             (Action::Adopted, _) => format!("{outcome} (adopted)"),
             (Action::Deploy | Action::Rollback, _) => outcome,
+        }
+    }
+
+    /// The pods of its migrations that were not seen to end.
+    pub fn unfinished_migrations(&self) -> impl Iterator<Item = &str> {
+        self.migrations
+            .iter()
+            .filter(|migration| migration.succeeded.is_none())
+            .map(|migration| migration.name.as_str())
+    }
+
+    /// Notes how a migration has ended, unless that is known.
+    pub fn end_migration(&mut self, name: &str, has_succeeded: bool, output: &str) {
+        for migration in &mut self.migrations {
+            if migration.name == name && migration.succeeded.is_none() {
+                migration.succeeded = Some(has_succeeded);
+                output.clone_into(&mut migration.output);
+            }
         }
     }
 

@@ -11,7 +11,8 @@ use skiff_engine::controllers::storage::copies::{self, exchange};
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::policy::volume::{bound_volume, find_node};
 use skiff_engine::{State, Write};
-use skiff_operations::data::space;
+use skiff_operations::Error;
+use skiff_operations::data::{DataFailure, space};
 
 use super::policy::catalog::Coverage;
 use super::policy::release_points::{
@@ -25,7 +26,7 @@ use crate::nodes::repository::{NewSnapshot, Repository};
 use crate::nodes::volumes::{self, update};
 use crate::util::{now, stamper};
 
-/// The longest pause of the containers that write to a `local` claim.
+/// The longest pause of the containers that write to a `local` claim, unless the user chooses another.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A later point is expected to add at most this part of its data, besides the growth.
 const CHANGED_SHARE: u64 = 10;
@@ -200,9 +201,30 @@ impl Project {
     ) -> io::Result<()> {
         let session = self.backups.session()?;
         for (node, bytes) in needed {
-            space::check(&session.client, &node, bytes, purpose).await.map_err(io::Error::other)?;
+            match space::check(&session.client, &node, bytes, purpose).await {
+                Err(error @ Error::Data(DataFailure::NoSpace { .. })) => {
+                    return Err(io::Error::new(io::ErrorKind::StorageFull, error));
+                }
+                checked => checked.map_err(io::Error::other)?,
+            }
         }
         Ok(())
+    }
+
+    /// Fails unless the nodes have room for a point. If they have not, it first removes the points that are spare.
+    async fn find_room(&self, subjects: &[Subject]) -> io::Result<()> {
+        let purpose = "the restore point";
+        let points = self.read(&self.state())?;
+        let checked = self.check_space(growth(&points, subjects), purpose).await;
+        let is_short =
+            checked.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        if !is_short || points.items.len() <= release_points::KEPT {
+            return checked;
+        }
+        let make_room = |points: &mut Points, state: &State| points.make_room(state, now());
+        let points = self.backups.change_points(&points, make_room).await?;
+        self.backups.tidy(&points).await?;
+        self.check_space(growth(&points, subjects), purpose).await
     }
 
     /// Saves the claims that have data and are not excluded. The clone of a rehearsal gets no point.
@@ -210,6 +232,7 @@ impl Project {
         &self,
         before: ReleaseId,
         claims: &[String],
+        pause_max: Option<Duration>,
     ) -> io::Result<Option<ReleasePoint>> {
         let state = self.state();
         let mut subjects = Vec::new();
@@ -227,7 +250,7 @@ impl Project {
         if subjects.is_empty() || clones::is_drill(&state, &self.namespace) {
             return Ok(None);
         }
-        self.check_space(growth(&self.read(&state)?, &subjects), "the restore point").await?;
+        self.find_room(&subjects).await?;
         let location =
             |points: &Points, node: &str| format!("node/{node}/{}", points.repository_name);
         let intent = |points: &mut Points| {
@@ -240,7 +263,7 @@ impl Project {
             points.untidy.extend(used);
             Vec::new()
         };
-        let untidy = self.read(&state)?.untidy;
+        let untidy = self.read(&self.state())?.untidy;
         let points = self.change(intent).await?;
         let mut point = ReleasePoint { before, time: now().rfc3339(), claims: BTreeMap::new() };
         for node in subjects.iter().map(|subject| subject.node.clone()).collect::<BTreeSet<_>>() {
@@ -248,7 +271,7 @@ impl Project {
             let repository = self.backups.open_points(&points, &location, true).await?;
             for subject in subjects.iter().filter(|subject| subject.node == node) {
                 let name = subject.claim.key().name.to_string();
-                let saved = self.save(&repository, &location, subject).await;
+                let saved = self.save(&repository, &location, subject, pause_max).await;
                 let source =
                     saved.map_err(|error| io::Error::other(format!("claim {name}: {error}")))?;
                 point.claims.insert(name, source);
@@ -269,8 +292,9 @@ impl Project {
         repository: &Repository,
         location: &str,
         subject: &Subject,
+        pause_max: Option<Duration>,
     ) -> io::Result<PointLocation> {
-        let pause_max = Some(contents::pause_max(&subject.claim, PAUSE_MAX));
+        let pause_max = pause_max.or(Some(contents::pause_max(&subject.claim, PAUSE_MAX)));
         let new = || NewSnapshot {
             time: now(),
             path: format!("/volumes/{}/{}", self.namespace, subject.claim.key().name),

@@ -96,7 +96,11 @@ impl Project {
         let clone = clone::Request::temporary("rehearsal", &self.namespace, REHEARSAL_LIFE);
         Ok(match step {
             ReleaseData::List => json!(self.read(&self.state())?.items),
-            ReleaseData::Take { before, claims } => json!(self.take(before, &claims).await?),
+            ReleaseData::Take { before, claims, pause_max_millis } => {
+                json!(
+                    self.take(before, &claims, pause_max_millis.map(Duration::from_millis)).await?
+                )
+            }
             ReleaseData::Stage(point) => self.stage(point).await?.into(),
             ReleaseData::Switch { point, by } => json!(self.switch(point, by).await?),
             ReleaseData::Purge => self.purge().await?.into(),

@@ -41,7 +41,7 @@ impl Prober {
         loop {
             let others = self.running_version(&mut check);
             let (grade, message) = visit::grade(&check, address).await;
-            if grade < Grade::Answered && running < Grade::Answered {
+            if grade < Grade::Answered && running < Grade::Served {
                 let answers = join_all(others.iter().map(|other| visit::grade(&check, *other)));
                 let grades = answers.await.into_iter().map(|(grade, _)| grade);
                 running = grades.fold(running, Ord::max);

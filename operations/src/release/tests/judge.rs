@@ -16,9 +16,10 @@ fn seen(word: &str) -> Seen {
         has_started: true,
         is_serving: is_ready,
         restarts: i64::from(word == "restarted"),
-        keeps_exiting: word == "crashing",
+        exits: word.strip_prefix("exit-").map_or(0, |count| count.parse().unwrap()),
         answer: match word {
             "500" => Some(answer(Grade::ServerError)),
+            "404" => Some(answer(Grade::NoPage)),
             "503" => Some(answer(Grade::Unavailable)),
             _ => None,
         },
@@ -33,11 +34,17 @@ fn a_version_fails_only_if_nothing_else_explains_it() {
         ("an error that passes", "0 web 500, 9 web 500", None),
         ("an error that stays", "0 web 500, 20 web 500", bad()),
         ("a slow start", "0 web 503, 200 web 503", None),
-        ("no boot", "9 web crashing", Some(Fault::KeepsExiting)),
-        ("a first start", "9 new crashing", None),
-        ("the worker is no excuse", "0 worker ready, 9 web crashing", Some(Fault::KeepsExiting)),
-        ("the database starts", "0 db ready, 9 web crashing", None),
-        ("it has started", "0 db ready, 70 web crashing", Some(Fault::KeepsExiting)),
+        ("no boot", "9 web exit-3", Some(Fault::KeepsExiting)),
+        ("a first start", "9 new exit-3", None),
+        ("the worker is no excuse", "0 worker ready, 9 web exit-3", Some(Fault::KeepsExiting)),
+        ("the database starts", "0 db starting, 9 web exit-3", None),
+        ("it has just started", "0 db starting, 9 web exit-3, 10 db ready, 15 web exit-4", None),
+        ("it has started", "0 db ready, 9 web exit-3", Some(Fault::KeepsExiting)),
+        ("a wrong password", "0 db starting, 1 web 500, 3 db ready, 17 web 500", bad()),
+        ("a slow database", "0 db starting, 1 web 500, 30 web 500, 31 db ready, 35 web 500", None),
+        ("a second exit", "9 web exit-2", None),
+        ("a second exit of a site that is down", "9 site exit-2", Some(Fault::KeepsExiting)),
+        ("a lost page", "0 web 404, 20 web 404", Some(Fault::PageGone(String::new()))),
         ("an exit", "0 web ready, 9 web restarted", Some(Fault::Restarted)),
         (
             "an exit with the database",
@@ -47,12 +54,13 @@ fn a_version_fails_only_if_nothing_else_explains_it() {
         ("it has always exited", "0 worker ready, 9 worker restarted", None),
     ];
     for (name, steps, expected) in cases {
-        let mut judge = Judge::default();
-        let images = [("web", "app"), ("worker", "app"), ("new", "app"), ("db", "pg")];
+        let mut judge = Judge::new(true);
+        let images =
+            [("web", "app"), ("worker", "app"), ("new", "app"), ("site", "app"), ("db", "pg")];
         judge.changed = images.map(|(name, image)| (name.into(), image.into())).into();
-        judge.replaced = ["web", "worker", "db"].map(str::to_owned).into();
+        judge.replaced = ["web", "worker", "site", "db"].map(str::to_owned).into();
         judge.unstable.insert("worker".into());
-        judge.is_patient = true;
+        judge.stopped_sites.insert("site".into());
         let mut fault = None;
         for step in steps.split(", ") {
             let words: Vec<_> = step.split(' ').collect();

@@ -33,14 +33,40 @@ fn a_bad_version_fails_no_request_and_a_rollback_runs_no_migration() {
         says 'release 1, as release 4' skiff undo --yes; serves v1-a
         migrated v1 v2 v3
         echo WORD=-b >.env; skiff compose up; serves v1-b
+        says 'these variables of web: WORD.' skiff rollback --dry-run
         migrated v1 v2 v3 v1
         skiff releases",
     );
     traffic.assert_no_failure("the releases");
 }
 
+#[test]
+fn a_site_on_a_volume_returns_without_a_command_and_no_migration_runs_without_its_point() {
+    let developer = released(1);
+    run(
+        &developer,
+        "sed -i '/start-first/d; /^  worker/,/main.sh worker/d' compose.yaml; skiff compose up --remove-orphans
+        version v2 no-boot; exits 2 'The previous version keeps serving' skiff compose up --build
+        serves v1-a
+        version v3; fails 'no-restore-point goes on' skiff compose up --build --max-pause 1ms
+        serves v1-a; migrated v1 v2
+        skiff compose up --build --max-pause 1m; serves v3-a",
+    );
+}
+
 mod full {
     use super::*;
+
+    #[test]
+    fn a_version_that_has_lost_its_first_page_gets_no_visitor() {
+        let developer = released(3);
+        let traffic = super::super::requests(&developer, "app.test");
+        run(
+            &developer,
+            "version v2 404; exits 2 'removed on purpose' skiff compose up --build; serves v1-a",
+        );
+        traffic.assert_no_failure("the release");
+    }
 
     #[test]
     fn each_kind_of_failure_ends_as_the_command_says() {
@@ -97,8 +123,10 @@ mod full {
         run(
             &developer,
             "version v2 500; exits 2 'gets 500' skiff deploy --name api --host new.test
-            version v3; exits 2 'taken back' skiff deploy --name api --migrate '/busybox false'
-            says 'does not run; pass the flag again' skiff deploy --name api
+            version v3; exits 1 'its --host took no effect' skiff deploy --name api
+            exits 2 'taken back' skiff deploy --name api --host api.test --env WORD=-new --migrate '/busybox false'
+            exits 1 'its --migrate, --env WORD took no effect' skiff deploy --name api
+            skiff deploy --name api --discard-flags; skiff deploy --name api
             exits 1 'no release in namespace other' skiff rollback -p api -n other
             says 'to update the one in default, pass -n default' skiff deploy --name api -n other",
         );
@@ -118,7 +146,7 @@ mod full {
             r#"sed -i '/start-first/d; /pre_start/d' compose.yaml; skiff compose up
             skiff delete pod -l app=web; skiff rollout status deploy/web
             version v2 500; exits 2 'gets 500' skiff compose up --build; cat ~/output
-            grep 'except for' ~/output; skiff rollback; serves v1-a"#,
+            grep 'except for worker\.' ~/output; grep -e '--with-data --data-before 3' ~/output; serves v1-a"#,
         );
     }
 

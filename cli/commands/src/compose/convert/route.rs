@@ -231,7 +231,7 @@ impl Route {
             && is_wanted
         {
             let hint = if sharing.obstacle.is_none() && has_host {
-                ", and `order: start-first` lets two versions share the volume. Without that, a failed version stays down until you roll back"
+                ", and `order: start-first` lets two versions share the volume"
             } else {
                 ""
             };

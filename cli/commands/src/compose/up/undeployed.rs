@@ -46,6 +46,7 @@ pub(crate) async fn prepare(
         dir: &project.dir,
         files: project.file_names(),
         args,
+        changing_flags: &|_| Vec::new(),
         project: &|_| Ok(project.clone()),
     };
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;

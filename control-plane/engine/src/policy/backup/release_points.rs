@@ -20,8 +20,10 @@ use crate::{Draft, Stamper, State, Write};
 pub const LOCATION: &str = "release/";
 /// The start of the name of a project's record.
 const PREFIX: &str = "skiff-backup-points-";
-/// How many points of a project are kept.
+/// How many points of a project are kept, however short its disk is.
 pub const KEPT: usize = 3;
+/// How long further points are kept while there is room.
+const RECENT: Duration = Duration::from_secs(48 * 3600);
 /// How long a point is kept.
 pub const LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -233,11 +235,29 @@ impl Points {
 
     /// Removes the points that have expired, as [`Self::drop_points`] does.
     pub fn expire(&mut self, state: &State, now: Millis) -> Vec<CopyContents> {
+        self.thin_out(state, now, RECENT)
+    }
+
+    /// Also removes the recent points that are kept only while there is room.
+    pub fn make_room(&mut self, state: &State, now: Millis) -> Vec<CopyContents> {
+        self.thin_out(state, now, Duration::ZERO)
+    }
+
+    /// Keeps the last points, those that are younger than `recent`, and those from before the failed attempts.
+    fn thin_out(&mut self, state: &State, now: Millis, recent: Duration) -> Vec<CopyContents> {
         let surplus = self.items.len().saturating_sub(KEPT);
         let is_orphaned = self.is_orphaned(state);
+        let record = state
+            .get(&release::key(Kind::ConfigMap, &self.namespace, &self.project))
+            .and_then(|stored| release::Record::read(&stored.to_value()).ok())
+            .unwrap_or_default();
+        let clean: Vec<_> = record.first_changes_of_data().map(ReleaseId::from).collect();
         self.drop_points(|index, point| {
-            let taken = Millis::parse(&point.time).unwrap_or_default();
-            is_orphaned || index < surplus || now.since(taken) > LIFE
+            let age = now.since(Millis::parse(&point.time).unwrap_or_default());
+            // A rollback finds a point only through its release.
+            let is_listed = record.items.iter().any(|release| point.before == release.into());
+            let is_spare = index < surplus && (age >= recent || !is_listed);
+            is_orphaned || !clean.contains(&point.before) && (is_spare || age > LIFE)
         })
     }
 
@@ -281,6 +301,41 @@ pub fn all(state: &State) -> impl Iterator<Item = Points> {
 mod tests {
     use super::*;
     use crate::controllers::world::World;
+
+    #[test]
+    fn recent_points_stay_while_there_is_room_and_the_clean_one_in_any_case() {
+        let mut world = World::new(1);
+        let mut points = Points::of(&world.state, "d", "app").unwrap().unwrap();
+        let mut record = release::Record::default();
+        for number in 1..=7 {
+            let outcome =
+                if number <= 2 { release::Outcome::Succeeded } else { release::Outcome::Failed };
+            let entry = release::Release {
+                number,
+                outcome,
+                migrations: vec![release::Migration::default()],
+                ..release::Release::default()
+            };
+            let time = world.now.rfc3339();
+            points.items.push(ReleasePoint {
+                before: (&entry).into(),
+                time,
+                ..ReleasePoint::default()
+            });
+            record.items.push(entry);
+        }
+        let metadata = json!({"name": "releases.app", "namespace": "d"});
+        world.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": record.to_data()}));
+        let kept = |hours: u64, thin: fn(&mut Points, &State, Millis) -> Vec<CopyContents>| {
+            let mut points = points.clone();
+            thin(&mut points, &world.state, world.now.after(Duration::from_secs(hours * 3600)));
+            points.items.iter().map(|point| point.before.number).collect::<Vec<_>>()
+        };
+        assert_eq!(kept(47, Points::expire), [1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(kept(1, Points::make_room), [3, 5, 6, 7]);
+        assert_eq!(kept(49, Points::expire), [3, 5, 6, 7]);
+        assert_eq!(kept(1000, Points::expire), [3]);
+    }
 
     #[test]
     fn points_expire_by_number_by_age_and_with_their_namespace() {
