@@ -37,6 +37,7 @@ mod source;
 mod stale;
 mod text;
 mod up;
+mod versions;
 
 #[cfg(test)]
 mod tests;

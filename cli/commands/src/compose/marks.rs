@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
-use skiff_objects::{AnyObject as _, Workload};
+use skiff_objects::AnyObject as _;
 use skiff_operations::objects::write::{Desired, Form};
 use skiff_operations::release;
 pub(super) use skiff_operations::release::view::pod;
@@ -66,8 +66,7 @@ pub(super) fn desired(id: &ProjectName, namespace: &str, objects: &[Value]) -> V
     objects.iter().filter_map(desired).collect()
 }
 
-/// Annotates each service's pods with a hash of their ConfigMaps and Secrets, because single-file mounts are not updated
-/// in a running pod. The hash also covers the dependencies with `restart: true`.
+/// Annotates each service's pods with a hash of their dependencies with `restart: true`, so that they are replaced with those.
 pub(super) fn annotate_hashes(conversion: &mut Conversion) {
     let mut workloads = std::collections::BTreeMap::new();
     for step in &mut conversion.steps {
@@ -75,61 +74,18 @@ pub(super) fn annotate_hashes(conversion: &mut Conversion) {
         let dependencies: Vec<_> =
             restarting.filter_map(|dependency| workloads.get(&dependency.name)).collect();
         if let Some(workload) = step.unit.objects.first_mut() {
-            annotate_hash(Workload::of_mut(workload), &conversion.shared, &dependencies);
+            annotate_hash(workload, &dependencies);
             workloads.insert(step.unit.name.clone(), pod(workload).clone());
         }
     }
 }
 
-fn annotate_hash(workload: &mut Workload, shared: &[Value], dependencies: &[&Value]) {
-    let is_pod = workload.kind() == "Pod";
-    let pod = if is_pod { "" } else { "/spec/template" };
-    let volumes = json::items(workload, &format!("{pod}/spec/volumes"));
-    let names: Vec<&str> = volumes
-        .iter()
-        .flat_map(|volume| ["/configMap/name", "/secret/secretName"].map(|p| json::text(volume, p)))
-        .collect();
-    let mut hasher = DefaultHasher::new();
-    let mut is_marked = false;
-    for object in shared
-        .iter()
-        .filter(|object| names.contains(&json::name(object)))
-        .chain(dependencies.iter().copied())
+fn annotate_hash(workload: &mut Value, dependencies: &[&Value]) {
+    if !dependencies.is_empty()
+        && let Some(pod) = Kind::by_name(workload.kind()).and_then(|kind| workload.pod_mut(kind))
     {
-        object.to_string().hash(&mut hasher);
-        is_marked = true;
-    }
-    let meta = workload.pointer_mut(&format!("{pod}/metadata"));
-    if let Some(meta) = meta
-        && is_marked
-        && let Some(annotations) = json::map_at(meta, "annotations")
-    {
-        let mark = format!("{:016x}", hasher.finish());
-        annotations.insert(FILES.to_owned(), mark.into());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn pods_are_marked_with_their_files() {
-        let mark = |file: &str, volume: Value| {
-            let shared =
-                [json!({"kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"f": file}})];
-            let mut workload = json!({"kind": "Deployment", "spec": {"template": {"metadata": {},
-                "spec": {"volumes": [volume]}}}});
-            annotate_hash(skiff_objects::Workload::of_mut(&mut workload), &shared, &[]);
-            workload["spec"]["template"]["metadata"]["annotations"][FILES].clone()
-        };
-        let own = json!({"name": "v", "configMap": {"name": "a"}});
-        let first = mark("1", own.clone());
-        assert!(first.is_string());
-        assert_eq!(mark("1", own.clone()), first);
-        assert_ne!(mark("2", own), first);
-        assert!(mark("1", json!({"name": "v", "emptyDir": {}})).is_null());
+        let mut hasher = DefaultHasher::new();
+        dependencies.iter().for_each(|dependency| dependency.to_string().hash(&mut hasher));
+        pod.metadata_mut().annotations_mut().insert(FILES, format!("{:016x}", hasher.finish()));
     }
 }

@@ -6,14 +6,14 @@ use skiff_operations::release::view::Template;
 
 use super::convert::Destination;
 use super::inspect::Deployed;
-use super::marks;
 use super::project::Project;
+use super::versions;
 use crate::args::ProjectArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
 
 /// Without the project's files there is nothing to compare.
-pub(super) async fn check(
+pub(super) fn check(
     cluster: &Cluster,
     args: &ProjectArgs,
     deployed: &Deployed,
@@ -24,21 +24,18 @@ pub(super) async fn check(
     let known =
         Destination { namespace: cluster.namespace.clone(), is_up: true, ..Destination::default() };
     let shared = project.with_all_profiles().try_convert(&known).0.shared;
-    let local = marks::desired(&deployed.id, &cluster.namespace, &shared);
     let mut outdated = Vec::new();
     for (key, workload) in deployed.selected().filter(|(key, _)| key.kind == Kind::Deployment) {
-        let mut template = Template::of(workload);
-        // Variables are no files.
-        template.0.spec_mut().remove_containers();
-        let mounted = template.references();
-        for wanted in local.iter().filter(|wanted| wanted.key.kind != Kind::PersistentVolumeClaim) {
-            if mounted.contains(&(wanted.key.kind, wanted.key.name.to_string()))
-                && let Some(stored) = cluster.client.get_opt(&wanted.key).await?
-                && wanted.differs_from(&stored)
-            {
-                outdated.push(&*key.name);
-                break;
-            }
+        let is_outdated = |(_, mounted): &(Kind, String)| {
+            let local: Vec<_> = shared
+                .iter()
+                .filter(|copy| versions::is_version_of(mounted, copy))
+                .filter_map(versions::name)
+                .collect();
+            !local.is_empty() && !local.contains(mounted)
+        };
+        if Template::of(workload).references().iter().any(is_outdated) {
+            outdated.push(&*key.name);
         }
     }
     if outdated.is_empty() {

@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use super::convert::{self, Conversion};
 use super::placement::{self, HostData};
 use super::project::{Project, ProjectName};
-use super::{control, grace, marks, source, text};
+use super::{control, grace, marks, source, text, versions};
 use crate::args::{Connection, DryRun, UpArgs};
 use crate::client::connect::{self, Cluster};
 use crate::client::resource;
@@ -255,6 +255,7 @@ impl Request<'_> {
         }
         let adapted = anonymous::prepare(cluster, &mut conversion, existing);
         let keeping = Box::pin(adapted).await?;
+        versions::apply(&mut conversion);
         conversion.shared.extend(logins);
         marks::annotate_hashes(&mut conversion);
         let images = images.finish();
@@ -361,7 +362,7 @@ impl Request<'_> {
         Box::pin(prepared.prepare_data(cluster, attempt, args.timeout)).await?;
         let running = Box::pin(attempt.run(target, options)).await;
         let running = running.map_err(|failure| located(operation::explain(failure)))?;
-        replace::remove_old_variables(attempt.project(), &basis.live).await;
+        replace::remove_old_versions(attempt.project(), &basis.live).await;
         Ok((prepared, running))
     }
 }

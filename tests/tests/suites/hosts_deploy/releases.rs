@@ -58,6 +58,25 @@ mod full {
     use super::*;
 
     #[test]
+    fn the_running_version_never_sees_the_files_of_a_release_that_fails() {
+        let developer = released(1);
+        run(
+            &developer,
+            r#"mkdir site; echo old >site/page; sed -i 's|uploads:/uploads|&, ./site:/site:ro|' compose.yaml; skiff compose up
+            mounted() { skiff get pod -l app=web -o jsonpath='{.items[0].spec.volumes[*].configMap.name}'; }
+            before=$(mounted); echo new >site/page; version v2 slow-migration
+            skiff compose up --build --timeout 15s >~/first 2>&1 & first=$!
+            until grep -q 'pre-start-1 to complete' ~/first; do kill -0 $first; sleep 0.5; done
+            says old skiff get configmap $before -o 'jsonpath={.data.page}'
+            if wait $first; then exit 1; fi
+            [ "$(mounted)" = "$before" ]; fails 'have changed here' skiff compose restart web
+            version v3; skiff compose up --build; says new skiff compose exec web /busybox cat /site/page
+            skiff compose restart web
+            skiff rollback; says old skiff compose exec web /busybox cat /site/page"#,
+        );
+    }
+
+    #[test]
     fn a_version_that_has_lost_its_first_page_gets_no_visitor() {
         let developer = released(3);
         let traffic = super::super::requests(&developer, "app.test");

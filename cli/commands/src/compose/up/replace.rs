@@ -18,13 +18,13 @@ use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::compose::convert::{PRECEDES, VARIABLES};
 use crate::compose::project::Project;
-use crate::compose::{marks, text};
+use crate::compose::{marks, text, versions};
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::{age, print};
 
-/// A younger Secret may belong to a deployment that is still running.
-const VARIABLES_AGE_MIN: Duration = Duration::from_secs(3600);
+/// A younger object may belong to a deployment that is still running.
+const UNUSED_AGE_MIN: Duration = Duration::from_secs(3600);
 /// Only a finalizer delays the deletion of a Secret.
 const DELETION_MAX: Duration = Duration::from_secs(10);
 
@@ -103,9 +103,9 @@ pub(super) fn orphans(
     leaving
 }
 
-/// Deletes the Secrets with variables that no pod and no earlier version uses. The releases keep their own copies. The
+/// Deletes the variables and files that no pod and no earlier version uses. The releases keep their own copies. The
 /// release has succeeded, so after a failure the next one tries again.
-pub(super) async fn remove_old_variables(
+pub(super) async fn remove_old_versions(
     project: &release::Project,
     existing: &[Stored],
 ) -> Option<()> {
@@ -113,8 +113,8 @@ pub(super) async fn remove_old_variables(
         .iter()
         .filter(|(_, object)| {
             let created = object.metadata().creation_timestamp();
-            marks::label(object, VARIABLES).is_some()
-                && created.is_some_and(|at| age::now().since(at) > VARIABLES_AGE_MIN)
+            [VARIABLES, versions::LABEL].iter().any(|label| marks::label(object, label).is_some())
+                && created.is_some_and(|at| age::now().since(at) > UNUSED_AGE_MIN)
         })
         .collect();
     let client = &project.client;
