@@ -267,9 +267,11 @@ impl Restore<'_> {
     }
 
     fn record_choices(&mut self, backup: &Backup, plan: &Plan<'_>) {
+        // Pods have run since an earlier exchange, so its claims may no longer have the backup's data.
+        let fills_again = self.exchanges();
         let record = &mut self.record;
         record.subject = self.scope.describe();
-        if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id {
+        if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id || fills_again {
             record.filled.clear();
         }
         let fills = || plan.items.iter().filter_map(|item| item.fill.as_ref());

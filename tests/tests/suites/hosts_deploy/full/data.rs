@@ -127,6 +127,9 @@ fn a_running_project_is_restored_previewed_and_removed_in_one_command_each() {
         skiff backup restore project/store --restart-pods
         has bread bread; says first in_web 'cat /uploads/note'; [[ $(get store.test) != *Second* ]]
         says 'web-pre-start-1 created' skiff compose up --build; has
+        skiff backup restore project/store --restart-pods >~/first 2>&1 & first=$!
+        until grep -q 'to stop' ~/first; do kill -0 $first; sleep 0.05; done; kill -9 $first
+        for _ in $(seq 90); do (has bread bread) && break; sleep 1; done; order cake
         skiff backup restore project/store --restart-pods; has bread bread
         order soup; skiff backup now",
         root().join("manifests/ci/preview.sh").display()
