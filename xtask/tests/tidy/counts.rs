@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_none, read, root, sources};
 
 /// JSON pointers and indexes by a string, such as `"/spec/nodeName"` and `pod["spec"]`. Use `skiff_objects`.
-const STRING_PATHS: usize = 1140;
+const STRING_PATHS: usize = 1137;
 /// Those that name a part of an object.
-const ROOTED_STRING_PATHS: usize = 696;
+const ROOTED_STRING_PATHS: usize = 695;
 /// Searches in an object's text. They may skip work, and must decide nothing.
 const SUBSTRING_SEARCHES: usize = 49;
 /// `Result<_, String>`. Define an error type.
