@@ -54,7 +54,7 @@ pub enum Error {
     NotRehearsed(Box<Self>),
     /// A release that may change data has stopped, because its restore point has failed.
     #[error(
-        "cannot take the restore point, so the release has not begun: {0}. --max-pause allows a longer pause, and --no-restore-point goes on without a point"
+        "cannot take the restore point, so the release has stopped: {0}. --max-pause allows a longer pause, and --no-restore-point goes on without a point"
     )]
     NoRestorePoint(Box<Self>),
     /// Another command still works on the project.

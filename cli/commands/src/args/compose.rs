@@ -329,9 +329,21 @@ pub struct PointArgs {
     /// Take no restore point before a migration or a new image for a service with a volume
     #[arg(long)]
     pub no_restore_point: bool,
-    /// Longest time for which the restore point may pause the writers of a volume [default: 10s]
-    #[arg(long, value_name = "TIME", value_parser = super::parse_timeout, conflicts_with = "no_restore_point")]
+    /// Longest time for which the restore point may pause the writers of a volume, up to 5m [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = parse_pause, conflicts_with = "no_restore_point")]
     pub max_pause: Option<Duration>,
+}
+
+/// A pause has the upper limit of a backup schedule's.
+#[derive(Debug, thiserror::Error)]
+#[error("give a time above 0 and up to 5m, such as 30s")]
+struct InvalidPause;
+
+fn parse_pause(text: &str) -> Result<Duration, InvalidPause> {
+    match super::parse_duration(text) {
+        Ok(pause) if !pause.is_zero() && pause <= Duration::from_secs(300) => Ok(pause),
+        Ok(_) | Err(_) => Err(InvalidPause),
+    }
 }
 
 /// Arguments of `skiff releases`.

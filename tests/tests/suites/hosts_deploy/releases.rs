@@ -50,6 +50,7 @@ fn a_site_on_a_volume_returns_without_a_command_and_no_migration_runs_without_it
         serves v1-a
         version v3; fails 'no-restore-point goes on' skiff compose up --build --max-pause 1ms
         serves v1-a; migrated v1 v2
+        for time in 0s 6m; do fails 'up to 5m' skiff compose up --max-pause $time; done
         skiff compose up --build --max-pause 1m; serves v3-a",
     );
 }
