@@ -72,6 +72,12 @@ pub(crate) enum MachineCommand {
     /// Perform one operation on a backup repository (started by the server)
     #[command(hide = true)]
     BackupWorker,
+    /// Write a directory to standard output as a volume's archive (started by `compose import`)
+    #[command(hide = true)]
+    PackVolume {
+        /// The directory
+        dir: std::path::PathBuf,
+    },
     /// Run a node's cluster DNS server (started by the agent)
     #[command(hide = true)]
     Dns(DnsArgs),

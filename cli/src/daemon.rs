@@ -1,6 +1,7 @@
 //! The commands that run until they are stopped, and `skiff sim`.
 
 pub(crate) mod agent;
+mod clones;
 pub(crate) mod dev;
 pub(crate) mod dns;
 mod gateway;
@@ -19,6 +20,7 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), CliError> {
     match command {
         MachineCommand::Dev(args) => Box::pin(dev::run(args)).await,
         MachineCommand::BackupWorker => helpers::backup_worker(),
+        MachineCommand::PackVolume { dir } => helpers::pack_volume(&dir),
         MachineCommand::Doctor(args) => Box::pin(admin::install::doctor(&args)).await,
         MachineCommand::Install(command) => Box::pin(admin::install::run(command)).await,
         MachineCommand::Uninstall(args) => Box::pin(admin::install::uninstall::run(&args)).await,

@@ -27,6 +27,7 @@ mod discovery;
 mod encode;
 pub(crate) mod erase;
 mod event_limiter;
+pub(crate) mod exchange;
 pub(crate) mod fairness;
 mod fields;
 mod filter;

@@ -20,10 +20,12 @@ use skiff_store::Store;
 use skiff_store::snapshot::StateAt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+pub use self::clones::TemporaryClones;
 use crate::http::response::{Refused, bad_request, refuse, retry_after, status, with_body};
 use crate::identity::auth::Identity;
 use crate::identity::pki::Pki;
 
+mod clones;
 pub mod recovery;
 pub(crate) mod scheduled;
 mod sealed;

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::listener;
+use crate::backup::scheduled::Backups;
 use crate::cluster::members::roster::Roster;
 use crate::cluster::members::urls;
 use crate::cluster::peers::{self, Peers};
@@ -108,7 +109,7 @@ impl Server {
         let access = (Arc::clone(&audit), oidc);
         let locator = Locator::new(&cluster, &roster, &me, &config.join);
         let scanner = Scanner::new(&cluster, &reports, config.ingress_check, dir);
-        let backups = crate::backup::scheduled::Backups::new(&store, &reports.nodes, &pki);
+        let backups = Backups::new(&store, &reports.nodes, &pki, config.clones);
         let own = (&config, &locator, &scanner, &backups);
         let served = routes::all(own, &hub, &reports, &peers, &applied, access);
         let maintenance = maintenance_of(&config, &locator, &reports, local_url, network);

@@ -2,21 +2,20 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `transfer`, `space`, `claim`, `repository`, `catalog` | single requests: follow a copy, replace a claim's data, read what can be restored |
+//! | `transfer`, `claim`, `repository`, `catalog` | single requests: follow a copy, read a claim, read what can be restored |
+//! | `replace` | gives claims other data: every restore, import and conversion ends in it |
 //! | `restore` | restores objects and claims from a backup, and clones a namespace |
 //! | `recover` | restores one claim from any entry of the catalogue |
-//! | `migrations` | has a project run its migrations again after a restore |
 //! | `drill` | tests the newest backup in a clone |
 
 pub mod catalog;
 mod claim;
 pub mod drill;
 mod error;
-mod migrations;
 pub mod recover;
+pub mod replace;
 mod repository;
 pub mod restore;
-pub mod space;
 pub mod transfer;
 
 use std::time::{Duration, UNIX_EPOCH};

@@ -114,6 +114,8 @@ pub enum Fault {
     PageGone(String),
     /// The requests of its visitors fail, which they did not before.
     RouteFailing,
+    /// It was not changed, and its host name no longer works as it did.
+    Broken,
     /// Someone else has changed its workload meanwhile.
     Replaced,
     /// It is not ready after this time. The text says what was awaited.
@@ -141,6 +143,16 @@ pub enum Refusal {
         /// The service.
         service: String,
         /// What the forecast says.
+        reason: String,
+    },
+    /// A service's image is neither in the cluster nor in a registry.
+    #[error(
+        "{service} could not start: {reason} Build or load that image again, or choose another release"
+    )]
+    ImageMissing {
+        /// The service.
+        service: String,
+        /// What the forecast says, as a sentence.
         reason: String,
     },
     /// Something else has a port that a service publishes.
@@ -235,6 +247,7 @@ impl Fault {
                 "the new version of {service} answers worse than the previous one: {answer}; if that page was removed on purpose, name another with `check` in x-skiff"
             ),
             Self::RouteFailing => format!("requests to the new version of {service} fail"),
+            Self::Broken => format!("{service} is unchanged, but fails since this release"),
             Self::Replaced => format!(
                 "another command has replaced this version of {service}; see `skiff history`"
             ),

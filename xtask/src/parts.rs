@@ -50,7 +50,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("release-bugs", Suites("hosts_soak::releases::")),
     ("regressions", Suites("hosts_soak::")),
     // It builds the previous release.
-    ("upgrade", Suites("(hosts_compose::)?full::upgrade::")),
+    ("upgrade", Suites("(hosts_compose::)?full::upgrade::|hosts_deploy::full::previous::")),
     ("compose-campaign", Suites("hosts_compose::")),
     ("failover", Suites("hosts_failover::")),
     ("replication", Suites("(hosts_(replicated_claims|single_writer|trash)|powerloss)::")),
@@ -60,6 +60,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
     ("guides", Suites("hosts_deploy::full::guides::")),
+    ("interruptions", Suites("hosts_deploy::exchange::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),
     ("edge", Suites("hosts_(address|edge)::")),
     ("routes", Suites("network_hosts::")),

@@ -69,6 +69,8 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_deploy::full::keys", &[StandIns, PowerCuts]),
     ("hosts_deploy::full::life", &[StandIns, DockerCompose]),
     ("hosts_deploy::full::machines", &[StandIns, Machines]),
+    ("hosts_deploy::full::previous", &[PreviousRelease]),
+    ("hosts_deploy::full::sqlite", &[Image("php"), Mounts]),
     ("hosts_deploy::identity::full", &[DockerCompose]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[DockerNewest, Docker26]),

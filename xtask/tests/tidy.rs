@@ -123,17 +123,21 @@ const ALLOWED: &[(&str, &str)] = &[
     ("util", ""),
     ("client", "api"),
     ("objects", "api"),
-    ("engine", "api objects"),
-    ("diagnosis", "api engine objects"),
-    ("backup", "api engine objects"),
+    ("records", "api"),
+    ("engine", "api objects records"),
+    ("diagnosis", "api engine objects records"),
+    ("backup", "api engine objects records"),
     ("upgrade", "util"),
-    ("operations", "api backup client diagnosis engine node-contract objects streams util"),
-    ("ui", "api backup client diagnosis engine node-contract objects operations streams util"),
+    ("operations", "api backup client diagnosis engine node-contract objects records streams util"),
+    (
+        "ui",
+        "api backup client diagnosis engine node-contract objects operations records streams util",
+    ),
     (
         "commands",
-        "api backup client diagnosis engine image node-contract objects operations streams ui upgrade util",
+        "api backup client diagnosis engine image node-contract objects operations records streams ui upgrade util",
     ),
-    ("store", "api engine objects util"),
+    ("store", "api engine objects records util"),
     ("repository", "api util"),
     ("image", "api util"),
     ("node-contract", "api"),
@@ -146,7 +150,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ),
     (
         "control-plane",
-        "api backup client conn-limit diagnosis engine image node-contract objects operations repository store streams upgrade util",
+        "api backup client conn-limit diagnosis engine image node-contract objects records repository store streams upgrade util",
     ),
 ];
 

@@ -132,7 +132,6 @@ fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
         namespace: namespace.to_owned(),
         node: args.target.node.clone(),
         directories: placement::local_directories(namespace),
-        avoids_claims: args.target.volume_dirs,
         ..Destination::default()
     })?;
     let files = files_of(&conversion);

@@ -117,6 +117,7 @@ async fn start_server(args: &DevArgs, data_dir: &Path) -> Result<Server, CliErro
         user_cpu_percent: args.access.user_cpu_share,
         taken: ranges::taken(data_dir, Some(&args.docker_host)).await,
         ingress_check: Some(skiff_gateway::route::warnings),
+        clones: Some(&super::clones::Operations),
         ..ServerConfig::new(data_dir.to_owned(), args.listen.unwrap_or(LISTEN))
     };
     let last = match args.listen {

@@ -4,6 +4,7 @@ use std::fs;
 
 use skiff_commands::output::error::CliError;
 use skiff_commands::process::until_stopped;
+use skiff_repository::volume::archive::{self, Consistency};
 
 use crate::args::LogArgs;
 use crate::log;
@@ -23,6 +24,14 @@ pub(super) fn backup_worker() -> Result<(), CliError> {
     detach("skiff-backup");
     skiff_repository::worker::run()
         .map_err(|source| CliError::process("the backup worker cannot reach its server", source))
+}
+
+/// Runs `skiff pack-volume`.
+pub(super) fn pack_volume(dir: &std::path::Path) -> Result<(), CliError> {
+    let output = std::io::BufWriter::with_capacity(1 << 16, std::io::stdout().lock());
+    let now = skiff_api::Millis(0).after(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
+    archive::pack(dir, now, output, || Consistency::NotRequested)
+        .map_err(|source| CliError::process("cannot read the volume", source))
 }
 
 /// Runs `skiff watchdog`.

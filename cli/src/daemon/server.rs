@@ -49,6 +49,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
         user_cpu_percent: args.access.user_cpu_share,
         shares_process: gateway.is_some(),
         ingress_check: Some(skiff_gateway::route::warnings),
+        clones: Some(&super::clones::Operations),
         ..ServerConfig::new(args.data_dir, listen)
     };
     if let Some(life) = args.node_certificate_life {

@@ -35,6 +35,18 @@ pub trait Copier {
 }
 
 /// Keeps a reserved copy from expiring while `writing` fills it.
+pub async fn keep_alive<T>(claim: &impl Copier, copy: &str, writing: impl Future<Output = T>) -> T {
+    let mut writing = Box::pin(writing);
+    loop {
+        match tokio::time::timeout(RENEW_COPY_EVERY, &mut writing).await {
+            Ok(written) => return written,
+            // The next renewal is the retry.
+            Err(_) => drop(claim.annotate(copy, COPYING_AT, &now_rfc3339()).await),
+        }
+    }
+}
+
+/// The same, for a copy that stands alone.
 ///
 /// # Errors
 /// That of `writing`. The copy is then deleted.
@@ -43,14 +55,7 @@ pub async fn fill<T, E>(
     copy: &str,
     writing: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    let mut writing = Box::pin(writing);
-    let written = loop {
-        match tokio::time::timeout(RENEW_COPY_EVERY, &mut writing).await {
-            Ok(written) => break written,
-            // The next renewal is the retry.
-            Err(_) => drop(claim.annotate(copy, COPYING_AT, &now_rfc3339()).await),
-        }
-    };
+    let written = keep_alive(claim, copy, writing).await;
     if written.is_err() {
         claim.abandon(copy).await;
     }

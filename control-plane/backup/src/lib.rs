@@ -2,4 +2,5 @@
 
 pub mod claim;
 pub mod file;
+pub mod space;
 pub mod wire;

@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_engine::controllers::storage::copies::exchange::Exchange;
-use skiff_engine::policy::backup::release_points::ReleaseId;
+use skiff_engine::controllers::storage::copies::staging::Goal;
 use skiff_engine::policy::backup::{self as policy, catalog::Backup};
+use skiff_records::lease::{Hold, LeaseId};
+use skiff_records::points::ReleaseId;
+use skiff_records::request::Request;
 
 /// A repository and its password.
 #[derive(Clone, Serialize, Deserialize)]
@@ -120,9 +123,29 @@ pub enum ExchangeStep {
         claim: String,
         /// The node for the copy.
         node: Option<String>,
+        /// What it is for.
+        goal: Goal,
     },
-    /// Gives the claims their copies, and returns the pods that it replaces.
-    Switch(Exchange),
+    /// Stops the pods that use some data, and returns those that have not ended yet.
+    Hold {
+        /// The lease with which the stop ends.
+        lease: LeaseId,
+        /// The data.
+        hold: Hold,
+    },
+    /// Makes the exchanges, and returns what each has replaced.
+    Commit(Commit),
+}
+
+/// What changes in one atomic write.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Commit {
+    /// The new data, by namespace.
+    pub exchanges: Vec<Exchange>,
+    /// The changes of the objects that belong to that data. They are made with the caller's rights.
+    pub writes: Vec<Request>,
+    /// The leases that the command must still have.
+    pub leases: Vec<LeaseId>,
 }
 
 /// The request of [`skiff_api::protocol::RELEASE_DATA`], whose query has the `namespace` and the `project`. The response
@@ -150,6 +173,9 @@ pub enum ReleaseData {
         point: ReleaseId,
         /// The rollback, whose own point is the data that it replaces.
         by: ReleaseId,
+        /// The changes of the project's objects, which are part of the same write.
+        #[serde(default)]
+        writes: Vec<Request>,
     },
     /// Deletes all points.
     Purge,

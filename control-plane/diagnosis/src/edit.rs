@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object};
 
 use crate::problem::Repair;
-use crate::request::Request;
 use crate::text::{field_of, unescaped};
+use skiff_records::request::Request;
 
 /// The longest value that a fix's summary shows, in bytes.
 const SHOWN_MAX: usize = 160;

@@ -12,7 +12,6 @@ pub mod observe;
 mod output;
 pub mod plan;
 mod problem;
-mod request;
 pub mod risks;
 mod rules;
 pub mod status;

@@ -23,7 +23,7 @@ pub use self::lines::Section;
 pub(crate) use self::outages::remaining;
 use self::simulation::Simulation;
 use crate::observe::Context;
-pub use crate::request::Request;
+pub use skiff_records::request::Request;
 
 /// What happens to nodes, in addition to the writes in the fork.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -68,6 +68,9 @@ pub struct Plan {
     /// The workloads whose pods would stay pending because something else has their host port.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports_taken: Vec<Remark>,
+    /// Those of the pending workloads whose pods would not start because their node lacks an image, and cannot get it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images_missing: Vec<Remark>,
     /// Other things that would not run or finish.
     pub blocked: Vec<Remark>,
     /// What would stop working, or could not start its next pod.

@@ -5,8 +5,8 @@ use skiff_api::finding::{Cause, Finding, Reference, Severity};
 use skiff_api::{Key, Millis};
 use skiff_engine::journal::EditView;
 
-use crate::request::Request;
 use crate::text::{LINE_MAX, one_line};
+use skiff_records::request::Request;
 
 /// What a problem's headline rests on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -137,6 +137,7 @@ pub fn controllers() -> Vec<Controller> {
         storage::volume::CONTROLLER,
         storage::volume_claim::CONTROLLER,
         storage::ephemeral_volume::CONTROLLER,
+        storage::writers::CONTROLLER,
         network::endpoint_slice::CONTROLLER,
         network::endpoints::CONTROLLER,
         network::endpoint_mirror::CONTROLLER,

@@ -50,7 +50,7 @@ use crate::state::State;
 const NAME: &str = "default-scheduler";
 
 /// The kinds whose changes a [`Cluster`] must observe.
-pub const KINDS: [Kind; 10] = [
+pub const KINDS: [Kind; 11] = [
     Kind::Node,
     Kind::Pod,
     Kind::Namespace,
@@ -61,6 +61,7 @@ pub const KINDS: [Kind; 10] = [
     Kind::Job,
     Kind::PodDisruptionBudget,
     Kind::Service,
+    Kind::Lease,
 ];
 
 /// For each node, in name order, whether the pod fits there and if not, why.

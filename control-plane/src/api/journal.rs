@@ -130,6 +130,18 @@ impl Api {
     }
 }
 
+/// The user and the command that have sent a request.
+pub(super) fn author(who: &Identity, headers: &http::HeaderMap) -> Author {
+    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
+    let short = |text: &str| text.get(..NAME_MAX).unwrap_or(text).to_owned();
+    Author {
+        user: who.user.to_string(),
+        session: short(header("kubectl-session").unwrap_or("")),
+        program: short(header("kubectl-command").unwrap_or_else(|| owner::program(headers))),
+        undoes: 0,
+    }
+}
+
 impl Call {
     /// The author for the journal. What nodes report and controllers put in a status is nobody's command.
     pub(super) fn author(&self) -> Option<Author> {
@@ -139,14 +151,8 @@ impl Call {
         {
             return None;
         }
-        let header = |name: &str| self.headers.get(name).and_then(|value| value.to_str().ok());
-        let short = |text: &str| text.get(..NAME_MAX).unwrap_or(text).to_owned();
-        Some(Author {
-            user: self.who.user.to_string(),
-            session: short(header("kubectl-session").unwrap_or("")),
-            program: short(header("kubectl-command").unwrap_or_else(|| owner::program(self))),
-            undoes: self.undoes().map_or(0, |id| id.0),
-        })
+        let undoes = self.undoes().map_or(0, |id| id.0);
+        Some(Author { undoes, ..author(&self.who, &self.headers) })
     }
 
     /// The state at the time in the parameter `at`, if the request has one.

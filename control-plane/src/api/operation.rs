@@ -2,7 +2,8 @@
 
 use skiff_api::{Reason, Revision};
 use skiff_engine::State;
-use skiff_engine::policy::release::{LEASE_PARAMETER, UNDOES_PARAMETER, holds_lease};
+use skiff_engine::policy::release::{UNDOES_PARAMETER, lease_of};
+use skiff_records::lease::{LEASE_PARAMETER, LeaseId};
 
 use super::Call;
 use crate::http::response::{Refused, refuse};
@@ -15,9 +16,11 @@ impl Call {
 
     /// Refuses the write of an operation that has lost its lease, or that may not undo the command that it names.
     pub(super) async fn check_operation(&self, state: &State) -> Result<(), Refused> {
-        let namespace = self.target.namespace.as_deref().unwrap_or_default();
-        let lease = self.query.get(LEASE_PARAMETER);
-        if lease.is_some_and(|lease| !holds_lease(state, namespace, lease)) {
+        // An object outside namespaces, such as the volume of a staged copy, belongs to no project.
+        if let Some(namespace) = self.target.namespace.as_deref()
+            && let Some(parameter) = self.query.get(LEASE_PARAMETER)
+            && lease_of(state, &LeaseId::from_parameter(namespace, parameter)).is_none()
+        {
             let message = "another command has taken over the project";
             return Err(refuse(Reason::Expired, message));
         }

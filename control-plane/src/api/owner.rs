@@ -27,7 +27,7 @@ pub(super) fn writer(call: &Call) -> Result<Writer<'_>, Refused> {
         return Err(invalid(call, "force", why));
     }
     let named = named(call)?;
-    Ok(Writer::Client(named.unwrap_or_else(|| program(call))))
+    Ok(Writer::Client(named.unwrap_or_else(|| program(&call.headers))))
 }
 
 /// The field manager of a server-side apply request.
@@ -65,8 +65,8 @@ fn named(call: &Call) -> Result<Option<&str>, Refused> {
 }
 
 /// The program name in the User-Agent header: `kubectl` for `kubectl/v1.37.0 (linux/amd64)`.
-pub(super) fn program(call: &Call) -> &str {
-    let agent = call.headers.get(USER_AGENT);
+pub(super) fn program(headers: &http::HeaderMap) -> &str {
+    let agent = headers.get(USER_AGENT);
     let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
     let name = agent.split('/').next().unwrap_or("");
     // Header text is ASCII, so any byte offset is a character boundary.

@@ -14,7 +14,7 @@ use http::request::Parts;
 use skiff_api::{Key, Kind, Reason, Status, Subresource};
 use skiff_diagnosis::plan::{self, Limits, Plan, Question, Scenario};
 use skiff_diagnosis::{Context, Observations, Observer, observe::Answers};
-use skiff_engine::{Fork, Viewer};
+use skiff_engine::{Author, Fork, Outcome, Viewer, Write};
 
 use super::path::Route;
 use super::request::{Call, Verb};
@@ -46,6 +46,18 @@ impl Api {
         self.observatory = Some(observatory);
         self.denials = denials;
         self
+    }
+
+    /// Stores the write that was made of a sandbox's fork. Returns whether it was applied.
+    pub(super) async fn commit_fork(
+        &self,
+        fork: &Fork,
+        author: Option<Author>,
+        write: Write,
+    ) -> Result<bool, Refused> {
+        let lock = self.lock_allocations().await?;
+        Ok(!fork.collides_with(&self.store.state())
+            && matches!(self.propose_locked(lock, author, write).await?[..], [Outcome::Done(_)]))
     }
 }
 

@@ -31,7 +31,7 @@ fn put_needs_revision(kind: Kind) -> bool {
 /// Whether the client leaves the `resourceVersion` to the server. kubectl removes it from a manifest before a create,
 /// and fetches it before a replace. Skiff's own programs send the manifest as it is.
 fn is_exempt(call: &Call) -> bool {
-    matches!(owner::program(call), "skiff" | "skiff-agent")
+    matches!(owner::program(&call.headers), "skiff" | "skiff-agent")
 }
 
 fn has_revision(value: &Value) -> bool {

@@ -15,7 +15,7 @@ use skiff_engine::journal::Recorded;
 use skiff_engine::journal::undo::{Inverse, RETURN_PROGRAM, UndoWrite, reattach_data, recreated};
 use skiff_engine::policy::backup::points;
 use skiff_engine::write::Operation;
-use skiff_engine::{Author, Fork, Outcome, Write};
+use skiff_engine::{Author, Fork, Write};
 use skiff_objects::{AnyObject as _, PersistentVolumeClaim};
 
 use super::Api;
@@ -125,7 +125,9 @@ async fn undo(
         let (fork, write) = admit(&sandbox, &what, &mut inverse).await?;
         let mut plan = match write {
             _ if is_forecast => sandbox.forecast(&viewer, Scenario::default()).await?,
-            Some(write) if !commit(api, &fork, author.clone(), &write).await? => continue,
+            Some(write) if !api.commit_fork(&fork, Some(author.clone()), write.clone()).await? => {
+                continue;
+            }
             Some(_) | None => Plan { settled: true, ..Plan::default() },
         };
         let keys: Vec<_> = inverse.steps.iter().map(|(key, _)| key.to_string()).collect();
@@ -178,16 +180,6 @@ fn too_large(fork: &Fork, inverse: &Inverse) -> String {
         Write::BYTES_MAX >> 20,
         steps.join("; ")
     )
-}
-
-/// Returns whether the write was applied.
-async fn commit(api: &Api, fork: &Fork, author: Author, write: &Write) -> Result<bool, Refused> {
-    let lock = api.lock_allocations().await?;
-    Ok(!fork.collides_with(&api.store.state())
-        && matches!(
-            api.propose_locked(lock, Some(author), write.clone()).await?[..],
-            [Outcome::Done(_)]
-        ))
 }
 
 fn collection_path(key: &Key, api_version: &str) -> String {

@@ -19,12 +19,12 @@ use skiff_backup::wire::Access;
 use skiff_client::{Client, Kubeconfig};
 use skiff_engine::State;
 use skiff_engine::policy::backup as policy;
-use skiff_operations::data::Session;
 use skiff_store::Store;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::TemporaryClones;
 use crate::http::progress::Progress;
 use crate::identity::pki::Pki;
 use crate::nodes::Nodes;
@@ -55,6 +55,7 @@ pub(crate) struct Backups {
     running: Arc<Mutex<Option<Running>>>,
     slots: Arc<Semaphore>,
     turns: Arc<releases::Turns>,
+    clones: Option<&'static dyn TemporaryClones>,
 }
 
 /// The current step of the current run.
@@ -65,13 +66,19 @@ struct Running {
 }
 
 impl Backups {
-    pub(crate) fn new(store: &Store, nodes: &Nodes, pki: &Arc<Pki>) -> Self {
+    pub(crate) fn new(
+        store: &Store,
+        nodes: &Nodes,
+        pki: &Arc<Pki>,
+        clones: Option<&'static dyn TemporaryClones>,
+    ) -> Self {
         Self {
             transfer: Transfer { store: store.clone(), nodes: nodes.clone() },
             pki: Arc::clone(pki),
             running: Arc::default(),
             slots: Arc::new(Semaphore::new(CALLS_MAX)),
             turns: Arc::default(),
+            clones,
         }
     }
 
@@ -130,19 +137,15 @@ impl Backups {
     }
 
     /// An administrator's connection to this server, for the operations that it runs itself.
-    fn session(&self) -> io::Result<Session> {
+    fn client(&self) -> io::Result<Client> {
         let file = Kubeconfig::read(&[self.pki.admin_kubeconfig()]).map_err(io::Error::other)?;
         let config = file.client_config(None).map_err(io::Error::other)?;
-        let observer = |progress| {
-            if let skiff_operations::Progress::Warning(text) = progress {
-                tracing::debug!(text, "an operation warns");
-            }
-        };
         let client = Client::new(config).map_err(io::Error::other)?;
-        Ok(Session {
-            client: client.for_command(policy::clones::TEMPORARY_CLONE_PROGRAM),
-            observer: Arc::new(observer),
-        })
+        Ok(client.for_command(policy::clones::TEMPORARY_CLONE_PROGRAM))
+    }
+
+    fn clones(&self) -> io::Result<&'static dyn TemporaryClones> {
+        self.clones.ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
 
     async fn open(&self, access: &Access, may_create: bool) -> io::Result<Repository> {

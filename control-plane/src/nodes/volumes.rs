@@ -3,14 +3,13 @@
 //! `POST /skiff/v1/volumes/step?namespace=N&claim=C` performs a [`Step`] on the leader and returns `{"copy": NAME}`.
 //!
 //! `POST /skiff/v1/volumes/data?from=LOCATION&to=LOCATION` copies data through any server and returns `{"taken":
-//! TIME}`. A location is `pv/NAME` or `s3://BUCKET/KEY`. Without `from`, the request body is the archive. Without `to`,
+//! TIME}`. A location is `pv/NAME` or `s3://BUCKET/KEY`, and a source can also be `node/NAME/PATH`. Without `from`, the request body is the archive. Without `to`,
 //! the response body is the archive. If the archive is marked as incomplete, the response also has `"warning": TEXT`.
 //!
 //! With `to` and `progress=true`, the response starts immediately. It has one line `{"bytes": N}` per second, with
 //! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`. The result of a
 //! point-in-time copy then also has `pausedMillis`.
 
-pub(crate) mod exchange;
 pub(crate) mod list;
 mod replicated;
 pub(crate) mod transfer;
@@ -23,7 +22,7 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
-use axum::routing::post;
+use axum::routing::{get, post};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use http::{HeaderValue, StatusCode};
@@ -54,7 +53,6 @@ pub(crate) fn steps(store: Store) -> Router {
     Router::new()
         .route(protocol::VOLUME_TRASH, post(operate_trash))
         .route(protocol::VOLUME_STEP, post(step))
-        .route(protocol::VOLUME_EXCHANGE, post(exchange::operate))
         .route(protocol::VOLUME_REPLICATION, post(replicated::operate))
         .with_state(store)
 }
@@ -62,7 +60,20 @@ pub(crate) fn steps(store: Store) -> Router {
 /// The route for volume data. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn data(transfer: Transfer) -> Router {
     let slots = Arc::new(Semaphore::new(TRANSFERS_MAX));
-    Router::new().route(protocol::VOLUME_DATA, post(copy)).with_state((transfer, slots))
+    Router::new()
+        .route(protocol::VOLUME_DATA, post(copy))
+        .route(protocol::VOLUME_PACKER, get(packer))
+        .with_state((transfer, slots))
+}
+
+/// This program as a root file system, if it has the architecture that the query names.
+async fn packer(RawQuery(query): RawQuery) -> Result<Response, ErrorResponse> {
+    if Query::parse(query.as_deref())?.get("arch") != Some(skiff_image::packer::ARCHITECTURE) {
+        return Err(refuse(Reason::NotFound, "this server has another architecture").into());
+    }
+    let files = skiff_image::chunks(skiff_image::packer::files().map_err(bad)?);
+    let media = HeaderValue::from_static("application/x-tar");
+    Ok(with_body(StatusCode::OK, media, Body::from_stream(files)))
 }
 
 /// The claim that a query names.
@@ -166,7 +177,7 @@ pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io:
 }
 
 /// Proposes the write that `decide` builds from the latest state, retrying on conflict. Returns the write's key.
-async fn perform(
+pub(crate) async fn perform(
     store: &Store,
     decide: impl Fn(&State) -> Result<Write, String>,
 ) -> io::Result<Key> {

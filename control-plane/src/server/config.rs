@@ -66,6 +66,8 @@ pub struct ServerConfig {
     pub shares_process: bool,
     /// Finds the warnings for a client that writes an Ingress.
     pub ingress_check: Option<IngressCheck>,
+    /// Runs scheduled drills, and makes the clones of rehearsals.
+    pub clones: Option<&'static dyn crate::backup::TemporaryClones>,
 }
 
 impl ServerConfig {
@@ -93,6 +95,7 @@ impl ServerConfig {
             user_cpu_percent: USER_CPU_PERCENT,
             shares_process: true,
             ingress_check: None,
+            clones: None,
         }
     }
 

@@ -54,7 +54,8 @@ pub(super) fn all(
         .merge(locator.router())
         .merge(diagnostics(&api, scanner, reports))
         .merge(api::erase::router(Arc::clone(&api), cluster.clone()))
-        .merge(backup.merge(backups.router()))
+        .merge(backup.merge(backups.router(Arc::clone(&api))))
+        .merge(api::exchange::router(Arc::clone(&api)))
         .merge(audit_history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
         .merge(network::routes::router(store.clone()))
@@ -116,7 +117,7 @@ fn archives(
 }
 
 fn is_archive(request: &Request) -> bool {
-    const PATHS: [&str; 7] = [
+    const PATHS: [&str; 8] = [
         protocol::IMAGES,
         protocol::IMAGE_INSPECT,
         protocol::VOLUMES_ANONYMOUS,
@@ -124,6 +125,7 @@ fn is_archive(request: &Request) -> bool {
         protocol::IMAGE_INSTALL,
         protocol::IMAGE_SOURCES,
         protocol::VOLUME_DATA,
+        protocol::VOLUME_PACKER,
     ];
     let path = request.uri().path();
     PATHS.contains(&path) || upgrade::UNBUFFERED.contains(&path)

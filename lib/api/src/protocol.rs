@@ -114,6 +114,8 @@ pub const VOLUME_STEP: &str = "/skiff/v1/volumes/step";
 pub const VOLUME_REPLICATION: &str = "/skiff/v1/volumes/replication";
 /// `POST`: copies a volume's data.
 pub const VOLUME_DATA: &str = "/skiff/v1/volumes/data";
+/// `GET`: the program with which `import` reads a Docker volume.
+pub const VOLUME_PACKER: &str = "/skiff/v1/volumes/packer";
 /// `GET`: explains an object's condition.
 pub const WHY: &str = "/skiff/v1/why";
 /// `GET`, between servers: the API requests of a namespace's pods that this server has recently denied.

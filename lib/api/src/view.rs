@@ -398,7 +398,7 @@ fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
     let (spec, mut hasher) = (&pod["spec"], DefaultHasher::new());
     (requests, ports, FIELDS.map(|name| spec.get(name))).hash(&mut hasher);
     for volume in items(&spec["volumes"]) {
-        volume.get("persistentVolumeClaim").hash(&mut hasher);
+        (volume.get("persistentVolumeClaim"), volume.get("hostPath")).hash(&mut hasher);
         if volume.get("ephemeral").is_some() {
             field(pod, "metadata", "uid").hash(&mut hasher);
         }

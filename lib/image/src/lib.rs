@@ -3,6 +3,7 @@
 
 mod blob;
 pub mod layout;
+pub mod packer;
 mod saved;
 mod store;
 #[cfg(test)]

@@ -144,19 +144,25 @@ impl Tunnel {
         limit: Duration,
         to: &mut dyn Write,
     ) -> io::Result<Duration> {
-        in_background(|| reader.prepare(to))?;
+        let explain = |error: io::Error| {
+            if error.kind() != io::ErrorKind::TimedOut {
+                return error;
+            }
+            let why = format!(
+                "cannot read the changed files within a pause of {limit:?}; allow a longer pause, or use the class `replicated`"
+            );
+            io::Error::new(error.kind(), why)
+        };
+        // A pause that cannot suffice would stop the writers for nothing.
+        if in_background(|| reader.prepare(to))? > limit / 2 {
+            reader.rehearse(std::time::Instant::now() + limit).map_err(explain)?;
+        }
         let runtime = Handle::current();
         let pause = runtime.block_on(self.pause_writers(name, limit))?;
         let captured = reader.capture(pause.deadline());
         match (captured, runtime.block_on(pause.resume())) {
             (Ok(capture), Ok(paused)) => in_background(|| capture.send(to)).map(|()| paused),
-            (Err(error), _) | (_, Err(error)) if error.kind() == io::ErrorKind::TimedOut => {
-                let why = format!(
-                    "cannot read the changed files within a pause of {limit:?}; allow a longer pause, or use the class `replicated`"
-                );
-                Err(io::Error::new(error.kind(), why))
-            }
-            (Err(error), _) | (_, Err(error)) => Err(error),
+            (Err(error), _) | (_, Err(error)) => Err(explain(error)),
         }
     }
 

@@ -2,7 +2,7 @@
 //! written, and its trailer says why.
 
 use std::io::{self, BufWriter, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::Tunnel;
 use super::router::TunnelResponse;
 use crate::identity::wall_clock;
-use crate::runtime::{RuntimeError, RuntimeOperation};
+use crate::runtime::{MountNamespace, RuntimeError, RuntimeOperation};
 
 /// Size of an archive chunk, in bytes.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
@@ -27,35 +27,54 @@ pub(super) const CHUNKS_MAX: usize = 4;
 /// The characters of an error that are kept, because a server accepts only a short response.
 const MESSAGE_MAX: usize = 800;
 
+/// Responds once the archive's first chunk is ready. The stream ends with an error unless `write` succeeds.
+async fn respond(
+    write: impl FnOnce(&mpsc::Sender<Bytes>) -> io::Result<()> + Send + 'static,
+) -> io::Result<TunnelResponse> {
+    let (sender, mut pieces) = mpsc::channel(CHUNKS_MAX);
+    let packing = tokio::task::spawn_blocking(move || write(&sender));
+    let Some(first) = pieces.recv().await else {
+        return packing.await?.and(Err(io::ErrorKind::UnexpectedEof.into()));
+    };
+    let rest = stream::poll_fn(move |context| pieces.poll_recv(context));
+    let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
+    let pieces = stream::iter([first]).chain(rest).map(Ok).chain(end);
+    let frames = pieces.map_ok(Frame::data).map_err(|error| RuntimeError::Refused {
+        step: RuntimeOperation::Disk,
+        message: error.to_string(),
+    });
+    Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
+}
+
+/// Streams a directory of this machine, as a pod's host path would see it. Its writers must have stopped.
+pub(super) async fn export_directory(
+    space: MountNamespace,
+    dir: PathBuf,
+) -> io::Result<TunnelResponse> {
+    respond(move |sender| {
+        let to = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone()));
+        space.enter(|| pack(&dir.canonicalize()?, wall_clock(), to, || Consistency::NotRequested))
+    })
+    .await
+}
+
 impl Tunnel {
-    /// Responds once the archive's first chunk is ready. The stream ends with an error unless the whole volume was read.
     /// Nothing is paused if `pause_max` is zero.
     pub(super) async fn export(
         self: &Arc<Self>,
         name: String,
         pause_max: Duration,
     ) -> io::Result<TunnelResponse> {
-        let (this, (sender, mut pieces)) = (Arc::clone(self), mpsc::channel(CHUNKS_MAX));
-        let packing = tokio::task::spawn_blocking(move || {
+        let this = Arc::clone(self);
+        respond(move |sender| {
             this.take_export_failure(&name);
-            let packed = this.write_archive(&name, pause_max, &sender);
-            packed.inspect_err(|error| {
+            this.write_archive(&name, pause_max, sender).inspect_err(|error| {
                 tracing::warn!(volume = name, %error, "cannot export a volume");
                 let message = format!("{:.MESSAGE_MAX$}", error.to_string());
                 this.failed_export.send_replace(Some((name, message)));
             })
-        });
-        let Some(first) = pieces.recv().await else {
-            return packing.await?.and(Err(io::ErrorKind::UnexpectedEof.into()));
-        };
-        let rest = stream::poll_fn(move |context| pieces.poll_recv(context));
-        let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
-        let pieces = stream::iter([first]).chain(rest).map(Ok).chain(end);
-        let frames = pieces.map_ok(Frame::data).map_err(|error| RuntimeError::Refused {
-            step: RuntimeOperation::Disk,
-            message: error.to_string(),
-        });
-        Ok(TunnelResponse::new(StreamBody::new(frames).boxed_unsync()))
+        })
+        .await
     }
 
     /// Why the volume's last export has failed, unless that of another volume has failed since.

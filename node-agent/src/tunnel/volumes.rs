@@ -1,6 +1,8 @@
 //! Handles the servers' volume requests: inventory, export, import, measure and remove.
 
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +17,13 @@ use skiff_util::Chain;
 use tokio::task::{JoinError, spawn_blocking};
 
 use super::Tunnel;
+use super::export::export_directory;
 use super::router::{TunnelResponse, json_response};
 use crate::runtime::{BlockingArchiveReader, RuntimeError};
 use crate::volumes::Unusable;
+
+/// Linux's limit for a path.
+const PATH_BYTES_MAX: usize = 4096;
 
 /// Why a request about a volume fails. Servers decide by the status code, and never by the text.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +92,12 @@ impl Tunnel {
             ("POST", ["volumes"]) => Ok(self.inventory(request.into_body()).await?),
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
                 self.act((*name).into(), operation, request.into_body()).await
+            }
+            ("POST", ["volumes", "export-directory"]) => {
+                let path = Limited::new(request.into_body(), PATH_BYTES_MAX).collect().await;
+                let path = path.map_err(io::Error::other)?.to_bytes();
+                let space = self.runtime.mount_space().await?;
+                Ok(export_directory(space, OsStr::from_bytes(&path).into()).await?)
             }
             ("POST", ["docker-volumes", name, "remove"]) => {
                 self.runtime.remove_volume(name).await?;

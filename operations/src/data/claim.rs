@@ -1,26 +1,17 @@
-//! Replaces the data of claims. A server fills a new PersistentVolume, and the claim is switched to that copy only
-//! afterwards, so a failed or interrupted command leaves the claim's data unchanged.
-
-use std::time::Duration;
+//! A claim, and the requests about it and its copies.
 
 use http::Method;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use skiff_api::volume::replicated::Record;
-use skiff_api::volume::{self, Purpose, Step};
+use skiff_api::volume::{self, Step};
 use skiff_api::{Key, Kind, protocol};
 use skiff_backup::claim::{self, Copier, Written};
-use skiff_backup::wire::ExchangeStep;
 use skiff_client::{DeleteOptions, ListOptions, Patch, Request, WriteOptions};
-use skiff_engine::controllers::storage::copies::exchange::{Exchange, Replaced};
-use skiff_engine::policy::backup::release_points::CopyContents;
 use skiff_objects::PersistentVolume;
-use tokio::time::Instant;
 
 use super::Session;
-use crate::objects::{delete, with_retries};
-use crate::{Error, Progress};
+use crate::Error;
 
 /// A claim as it was read.
 pub struct Claim {
@@ -70,27 +61,13 @@ impl Claim {
         })
     }
 
-    /// Returns the name of a new PersistentVolume for a copy.
+    /// Copies its data to the reserved copy of a move or a conversion, and switches to that. No pod may use it meanwhile.
     ///
     /// # Errors
-    /// If a pod uses the claim, or the node cannot take the copy.
-    pub async fn reserve(&self, node: Option<String>, purpose: Purpose) -> Result<String, Error> {
-        self.step(Step::Reserve { node, purpose }).await
-    }
-
-    /// Reserves a copy for an exchange, which pods do not block.
-    pub(super) async fn stage(&self, node: Option<String>) -> Result<CopyContents, Error> {
-        let step = ExchangeStep::Stage {
-            namespace: self.key.namespace.to_string(),
-            claim: self.key.name.to_string(),
-            node,
-        };
-        Ok(self.session.step_of_exchange(&step).await?)
-    }
-
-    /// Switches the claim to a filled copy. If that fails, the copy is not deleted, because the server may have made the
-    /// switch anyway.
-    pub(super) async fn switch(&self, copy: &str) -> Result<(), Error> {
+    /// If either fails. After a failed switch the copy stays, because the server may have made it anyway.
+    pub async fn move_into(&self, copy: &str) -> Result<(), Error> {
+        let [from, to] = [self.volume.metadata().name(), copy].map(|name| format!("pv/{name}"));
+        claim::fill(self, copy, self.transfer(&from, &to)).await?;
         let switched = self.step(Step::Switch(copy.into())).await;
         if switched.is_err() {
             self.session.warn(format!(
@@ -98,29 +75,6 @@ impl Claim {
             ));
         }
         switched.map(drop)
-    }
-
-    /// Has `writing` fill a reserved copy, and switches the claim to it.
-    ///
-    /// # Errors
-    /// If either fails.
-    pub async fn replace<T, E: From<Error>>(
-        &self,
-        copy: &str,
-        writing: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, E> {
-        let written = claim::fill(self, copy, writing).await?;
-        self.switch(copy).await?;
-        Ok(written)
-    }
-
-    /// Says where the data is that a copy has replaced.
-    pub fn name_previous_data(&self, copy: &str) {
-        if let Some(old) = nodes_of(&self.volume) {
-            self.session.done(format!(
-                "The previous data on node {old} is kept until you run `skiff volume purge pv/{copy}`"
-            ));
-        }
     }
 
     /// Sets annotations of a PersistentVolume.
@@ -182,44 +136,5 @@ impl Copier for Claim {
             let warning = format!("the incomplete copy pv/{copy} is kept until you delete it");
             self.session.warn(warning);
         }
-    }
-}
-
-impl Session {
-    async fn step_of_exchange<T: DeserializeOwned>(
-        &self,
-        step: &ExchangeStep,
-    ) -> Result<T, skiff_client::ClientError> {
-        let request = Request::new(Method::POST, protocol::VOLUME_EXCHANGE);
-        let request = request.json("application/json", step)?;
-        self.client.json(request).await
-    }
-
-    /// Gives claims their staged copies, and replaces their pods.
-    pub(super) async fn exchange(&self, exchange: Exchange) -> Result<Replaced, Error> {
-        let step = ExchangeStep::Switch(exchange);
-        Ok(with_retries(|| self.step_of_exchange(&step)).await?)
-    }
-
-    /// Waits until the pods that an exchange has replaced are gone. Returns their workloads, except those that end.
-    pub(crate) async fn until_replaced(
-        &self,
-        namespace: &str,
-        replaced: &Replaced,
-        timeout: Duration,
-    ) -> Result<Vec<Key>, Error> {
-        let deadline = Some(Instant::now() + timeout);
-        for (name, uid) in &replaced.pods {
-            let waiting = format!("Waiting for pod {name} to stop...");
-            (self.observer)(Progress::Waiting(waiting));
-            let key = Key::new(Kind::Pod, namespace, name);
-            delete::until_gone(&self.client, &key, uid, deadline).await?;
-        }
-        let workloads = replaced.workloads.iter().filter_map(|(kind, name)| {
-            let kind = Kind::by_alias(&kind.to_lowercase())?;
-            let is_lasting = !matches!(kind, Kind::Job | Kind::CronJob | Kind::Pod);
-            is_lasting.then(|| Key::new(kind, namespace, name))
-        });
-        Ok(workloads.collect())
     }
 }

@@ -4,8 +4,6 @@
 
 use skiff_engine::policy::backup::{NAMESPACE, drill};
 
-use skiff_api::quantity::size;
-
 /// The arguments cannot be carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum Invalid {
@@ -94,15 +92,8 @@ pub enum DataFailure {
     NoImages,
     #[error("namespace {0} exists, and a clone needs a new one")]
     NamespaceExists(String),
-    #[error("node {0} does not report its free space")]
-    UnknownSpace(String),
-    #[error(
-        "not enough space on node {node}: {purpose} needs {}, but only {} is free above the reserve of {}%",
-        size(*needed),
-        size(*room),
-        super::space::RESERVE_PERCENT
-    )]
-    NoSpace { node: String, purpose: &'static str, needed: u64, room: u64 },
+    #[error(transparent)]
+    NoRoom(skiff_backup::space::NoRoom),
     #[error(transparent)]
     Drill(drill::DrillFailure),
     /// The claim, and the list of its other restore points.

@@ -4,19 +4,19 @@ use http::Method;
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::inventory::{FORMER_ROLE, Operation, Role, data_name};
-use skiff_api::volume::{self, BACKUP_TO, BACKUP_WARNING, Purpose, TAKEN};
+use skiff_api::volume::{self, BACKUP_TO, BACKUP_WARNING, TAKEN};
 use skiff_api::{Key, protocol};
-use skiff_backup::claim::{self, Copier as _, Written};
+use skiff_backup::claim::{Copier as _, Written};
 use skiff_client::Request;
-use skiff_engine::controllers::storage::copies::exchange::Exchange;
 use skiff_engine::policy::backup::points::{Point, SCHEDULE, Standing, name_of};
 use skiff_engine::policy::backup::release_points;
+use skiff_records::lease::LeaseId;
 
 use super::catalog::{self, describe, offers};
+use super::replace::{Goal, NewData, Pods, Replacement};
 use super::restore::{self, Options, Report, Scope};
 use super::{Claim, DataFailure, Invalid, Repository, Session, WAIT, age_of, nodes_of, volume_key};
 use crate::Error;
-use crate::objects::ready;
 
 /// The restore of one claim.
 pub struct Recovery {
@@ -28,6 +28,8 @@ pub struct Recovery {
     pub node: Option<String>,
     /// Whether the pods that use the claim are replaced.
     pub restarts_pods: bool,
+    /// The lease of the claim's project, if it has one.
+    pub leases: Vec<LeaseId>,
 }
 
 impl Recovery {
@@ -72,6 +74,7 @@ impl Recovery {
             node: self.node.clone(),
             takes_newest: true,
             restarts_pods: self.restarts_pods,
+            leases: self.leases.clone(),
             ..Options::default()
         };
         let scope = Scope::Claim { from: self.claim.clone(), to: self.claim.clone() };
@@ -87,7 +90,6 @@ impl Recovery {
             restart_pods: self.restarts_pods,
         };
         let answer = send(session, &operation).await?;
-        session.forget_migrations(claim).await?;
         session.done(format!("{} is restored from {}", claim.name, describe(source)));
         match text(&answer, "/volume") {
             "" => {}
@@ -102,11 +104,7 @@ impl Recovery {
     ///
     /// # Errors
     /// If the copy fails, or the claim cannot take it.
-    pub async fn of_archive<F, E>(
-        &self,
-        from: &str,
-        write: impl FnOnce(String) -> F,
-    ) -> Result<(), E>
+    pub async fn of_archive<F, E>(&self, from: &str, write: impl Fn(String) -> F) -> Result<(), E>
     where
         F: Future<Output = Result<Written, E>>,
         E: From<Error>,
@@ -119,35 +117,25 @@ impl Recovery {
                 "the backup {from} is marked incomplete: it was interrupted, or is still being written"
             ));
         }
-        let mut staged = None;
-        let copy = if self.restarts_pods {
-            restore::check_users(session, &self.claim, true, &[]).await?;
-            staged.insert(claim.stage(self.node.clone()).await?).volume.clone()
-        } else {
-            claim.reserve(self.node.clone(), Purpose::Restore).await?
+        restore::check_users(session, &self.claim, self.restarts_pods, &[]).await?;
+        let new =
+            NewData { claim: self.claim.clone(), node: self.node.clone(), goal: Goal::Restore };
+        let replacement = Replacement {
+            claims: vec![new],
+            pods: if self.restarts_pods { Pods::Users } else { Pods::Refuse },
+            leases: self.leases.clone(),
+            ..Replacement::default()
         };
-        let node = nodes_of(&self.volume(Some(&copy)).await?).unwrap_or_default();
-        let copied = claim::fill(&claim, &copy, write(format!("pv/{copy}"))).await?;
-        let namespace = &*self.claim.namespace;
-        let mut replaced = None;
-        match staged {
-            Some(held) => {
-                let exchange = Exchange {
-                    namespace: namespace.to_owned(),
-                    copies: [(self.claim.name.to_string(), held)].into(),
-                    project: None,
-                };
-                replaced = Some(session.exchange(exchange).await?);
-            }
-            None => claim.switch(&copy).await?,
-        }
-        session.forget_migrations(&self.claim).await?;
+        let fill = |_, copy| write(format!("pv/{copy}"));
+        let (copied, replaced) = Box::pin(session.replace_data(&replacement, fill)).await?;
         claim.settle_ambiguity(&source).await?;
-        claim.report_restore(from, &source, &copied, &node);
-        claim.name_previous_data(&copy);
-        if let Some(replaced) = replaced {
-            let workloads = session.until_replaced(namespace, &replaced, WAIT).await?;
-            ready::until(&session.client, &workloads, WAIT, &session.observer).await?;
+        let restored = Claim::at(session, self.claim.clone()).await?;
+        for copied in &copied {
+            restored.report_restore(from, &source, copied);
+        }
+        session.name_former_data(&replaced);
+        if self.restarts_pods {
+            session.until_restarted(&replaced, WAIT).await?;
         }
         Ok(())
     }
@@ -162,8 +150,9 @@ impl Recovery {
 }
 
 impl Claim {
-    fn report_restore(&self, from: &str, source: &Value, copied: &Written, node: &str) {
+    fn report_restore(&self, from: &str, source: &Value, copied: &Written) {
         let session = &self.session;
+        let node = nodes_of(&self.volume).unwrap_or_default();
         let taken = if source.is_null() {
             copied.taken.as_deref().unwrap_or_default()
         } else {
@@ -183,7 +172,7 @@ impl Claim {
             "" => {}
             warning => session.warn(format!("the backup is incomplete: {warning}")),
         }
-        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
+        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(&node) {
             session.warn(
                 "scheduled backups will fail because their destination is now the volume's own node; choose another with `skiff volume backup --to`",
             );

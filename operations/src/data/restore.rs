@@ -26,10 +26,11 @@ use skiff_api::{Key, Kind, Millis, json, protocol};
 use skiff_backup::wire::{Catalog, Live, Operation};
 use skiff_client::{Client, ClientError, DeleteOptions, Request};
 use skiff_engine::policy::backup::{self as policy, RestoreRecord, catalog::Backup};
+use skiff_records::lease::LeaseId;
 
 pub use self::choose::Scope;
 pub(crate) use self::confine::adapt;
-pub(super) use self::exchange::check_users;
+pub use self::exchange::check_users;
 pub(super) use self::expect::Expectation;
 pub use self::report::{Filled, Report};
 use super::{DataFailure, Repository, Session, WAIT, age_of, by_id, now};
@@ -60,6 +61,22 @@ pub struct Options {
     pub timeout: Duration,
     /// Whether it takes this cluster's newest backup, even after an unfinished attempt.
     pub takes_newest: bool,
+    /// The leases of the projects whose data or objects it replaces.
+    pub leases: Vec<LeaseId>,
+}
+
+impl Options {
+    /// Whether a restore replaces the objects that exist.
+    #[must_use]
+    pub const fn overwrites(&self, scope: &Scope) -> bool {
+        self.overwrite || matches!(scope, Scope::Project { .. })
+    }
+
+    /// Whether it replaces the data that claims have.
+    #[must_use]
+    pub fn replaces_data(&self, scope: &Scope) -> bool {
+        self.overwrites(scope) || (matches!(scope, Scope::Claim { .. }) && !scope.is_renamed())
+    }
 }
 
 impl Default for Options {
@@ -74,6 +91,7 @@ impl Default for Options {
             dry_run: false,
             timeout: WAIT,
             takes_newest: false,
+            leases: Vec::new(),
         }
     }
 }
@@ -91,8 +109,7 @@ struct Restore<'a> {
     record_key: Key,
     record: RestoreRecord,
     report: Report,
-    /// The filled copies that wait for the exchange.
-    staged: Vec<exchange::Staged>,
+    deferred: exchange::Deferred,
 }
 
 /// What is restored.
@@ -155,7 +172,7 @@ async fn restore(
         record_key,
         record,
         report: Report::default(),
-        staged: Vec::new(),
+        deferred: exchange::Deferred::default(),
     };
     let mut source = match repository {
         Some(repository) => restore.read_backup(repository).await?,
@@ -244,7 +261,6 @@ impl Restore<'_> {
         if plan.errors.is_empty() && plan.items.iter().all(|item| item.is_dependency) {
             return Err(DataFailure::NotInBackup(backup.id.clone(), self.scope.describe()).into());
         }
-        self.settle_staged().await?;
         self.record_choices(backup, plan);
         self.report = Report {
             backup: backup.id.clone(),
@@ -260,15 +276,18 @@ impl Restore<'_> {
         for item in &plan.items {
             self.check(item, plan).await?;
         }
-        if self.clone.is_some() || self.exchanges() {
+        self.deferred
+            .namespaces
+            .extend(self.args.leases.iter().map(|lease| lease.namespace.clone()));
+        if self.clone.is_some() || self.copies_beside_pods() {
             self.check_space(plan).await?;
         }
         self.save().await
     }
 
     fn record_choices(&mut self, backup: &Backup, plan: &Plan<'_>) {
-        // Pods have run since an earlier exchange, so its claims may no longer have the backup's data.
-        let fills_again = self.exchanges();
+        // Pods may have run since an earlier attempt, so its claims may no longer have the backup's data.
+        let fills_again = self.replaces_data();
         let record = &mut self.record;
         record.subject = self.scope.describe();
         if std::mem::replace(&mut record.backup, backup.id.clone()) != backup.id || fills_again {
@@ -297,19 +316,16 @@ impl Restore<'_> {
         if let Err(error) = Box::pin(self.execute(&plan.items)).await {
             self.report.errors.push(error.to_string());
         }
-        if self.clone.is_none() && !self.record.filled.is_empty() && !self.args.dry_run {
-            for item in plan.items.iter().filter(|item| item.fill.is_some()) {
-                self.session.forget_migrations(&item.key).await?;
-            }
-        }
-        // A clone is never continued, but the next one of its name discards an unfinished volume.
-        let is_over =
-            self.report.errors.is_empty() || (self.clone.is_some() && self.record.copy.is_none());
+        // A clone is never continued.
+        let is_over = self.report.errors.is_empty() || self.clone.is_some();
         if !is_over || self.args.dry_run {
             return Ok(());
         }
-        let options = DeleteOptions::default();
-        self.client.delete(&self.record_key, &options).await?;
+        match self.client.delete(&self.record_key, &DeleteOptions::default()).await {
+            // The exchange has deleted it.
+            Err(error) if error.is_not_found() => {}
+            deleted => drop(deleted?),
+        }
         if matches!(self.scope, Scope::Project { .. }) {
             self.report.awaited.extend(plan.lasting_workloads());
         }

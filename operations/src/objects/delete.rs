@@ -1,15 +1,21 @@
 //! Deletes objects, and waits until they are gone.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::Key;
 use skiff_client::request::object_path;
 use skiff_client::{Client, DeleteOptions, Propagation};
 use skiff_diagnosis::plan;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{POLL_INTERVAL, with_retries};
 use crate::{Error, Observer, Progress};
+
+/// A deletion that takes longer is reported.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -29,6 +35,13 @@ struct Metadata {
 pub fn request(key: &Key) -> plan::Request {
     let options = json!({"propagationPolicy": "Background"});
     plan::Request::new("DELETE", object_path(key, None), &options)
+}
+
+/// The request for a deletion that keeps a workload until its pods are gone.
+pub(crate) fn with_pods(key: &Key) -> plan::Request {
+    let propagation =
+        if skiff_objects::pod_pointer(key.kind).is_some() { "Foreground" } else { "Background" };
+    plan::Request::new("DELETE", object_path(key, None), &json!({"propagationPolicy": propagation}))
 }
 
 /// Deletes objects, one kind after the other, and waits until they are gone.
@@ -55,7 +68,13 @@ pub async fn all(
         }
         for (key, object) in of_kind {
             let stored = Stored::deserialize(object).unwrap_or_default();
-            until_gone(client, key, &stored.metadata.uid, Some(deadline)).await?;
+            let mut gone = pin!(until_gone(client, key, &stored.metadata.uid, Some(deadline)));
+            if let Ok(result) = timeout(SILENCE_MAX, &mut gone).await {
+                result?;
+            } else {
+                observer(Progress::Waiting(format!("Waiting for {} to stop...", key.name)));
+                gone.await?;
+            }
             observer(Progress::Deleted(key.clone()));
         }
     }

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_engine::policy::release::{Release, Step};
+use skiff_records::lease::LeaseId;
+use skiff_records::release::{Release, Step};
 
 use super::basis::Basis;
 use super::executor::Executor;
 use super::failure::Failure;
 use super::ledger::Intent;
+use super::opening::Purpose;
 use super::project::Project;
 use super::releasing::{Data, Options, Releasing};
 use super::switch::Running;
@@ -24,7 +26,7 @@ impl Attempt {
     /// # Errors
     /// If the project stays busy, or a request fails.
     pub async fn begin(project: &Project, intent: Intent, wait: Duration) -> Result<Self, Error> {
-        Ok(Self(Box::pin(Executor::open(project, Some(intent), wait)).await?))
+        Ok(Self(Box::pin(Executor::open(project, Purpose::Release(intent), wait)).await?))
     }
 
     /// The project as the attempt has found it.
@@ -50,6 +52,12 @@ impl Attempt {
         self.0.project()
     }
 
+    /// The project's lease.
+    #[must_use]
+    pub const fn lease(&self) -> &LeaseId {
+        self.0.lease()
+    }
+
     /// The step Check. `force` overrides what harms only this project.
     ///
     /// # Errors
@@ -62,7 +70,10 @@ impl Attempt {
     }
 
     /// Reads the project's objects again.
-    pub(super) async fn refresh(&mut self) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn refresh(&mut self) -> Result<(), Error> {
         self.0.ledger.basis.live = self.project().objects().await?;
         Ok(())
     }

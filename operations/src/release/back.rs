@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skiff_api::json::map_at;
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::release::{Action, Outcome, Record, Release};
 use skiff_objects::{AnyObject as _, Pod, Secret};
+use skiff_records::release::{Action, Outcome, Record, Release};
 
 use super::basis::{Basis, KEPT};
 use super::project::SERVICE_KINDS;
@@ -218,6 +218,7 @@ impl Restoration<'_> {
         if let Some(running) = find(self.live, &key).filter(|_| key.kind == Kind::Deployment) {
             carried::keep_mounted(&mut value, running, self.live);
         }
+        carried::mount_claims(key.kind, &mut value, &carried::moves(self.live));
         if let Some(running) = find(self.live, &key) {
             identity::keep(key.kind, &mut value, running);
         }

@@ -3,8 +3,8 @@
 use skiff_api::Millis;
 use skiff_api::exclusive::Data;
 use skiff_engine::kinds::age;
-use skiff_engine::policy::backup::release_points::{ReleaseId, ReleasePoint};
-use skiff_engine::policy::release::{Outcome, Record, Release, Step};
+use skiff_records::points::{ReleaseId, ReleasePoint};
+use skiff_records::release::{Outcome, Record, Release, Step};
 
 use super::basis::Basis;
 use super::view::{Template, is_workload};
@@ -158,7 +158,7 @@ fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use skiff_engine::policy::release::Migration;
+    use skiff_records::release::Migration;
 
     use super::*;
 

@@ -7,8 +7,8 @@ use serde_json::Value;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
 use skiff_engine::policy::anonymous;
-use skiff_engine::policy::release::{Action, Image, Outcome, Record, Release, Standing, Step};
 use skiff_objects::Pod;
+use skiff_records::release::{Action, Image, Outcome, Record, Release, Standing, Step};
 
 use super::snapshot::{self, Snapshot, id};
 use super::target::{Service, Target};

@@ -1,12 +1,49 @@
-//! Lets a release from before anonymous volumes were claims find the data that has since moved into those. Pure.
+//! Lets a workload find the data that has moved into claims since it was written: that of its anonymous volumes, and of its
+//! node's directories. Pure.
+
+use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use skiff_api::Kind;
 use skiff_api::json::annotation;
 use skiff_engine::policy::anonymous::{CARRIED_FROM, has_files};
-use skiff_objects::{Volume, VolumeMount, Workload};
+use skiff_objects::{AnyObject as _, Pod, Volume, VolumeMount, Workload};
 
 use super::Stored;
 use super::view::{Template, claim};
+
+/// The annotation of a claim with the node's directory from which it has got its data.
+pub const MOVED_FROM: &str = "compose.skiff.io/moved-from";
+
+/// The claims that have got the data of a directory, by that directory.
+pub(super) fn moves(live: &[Stored]) -> BTreeMap<String, String> {
+    live.iter()
+        .filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim)
+        .filter_map(|(key, claim)| {
+            Some((claim.metadata().annotations().get(MOVED_FROM)?.to_owned(), key.name.to_string()))
+        })
+        .collect()
+}
+
+/// Mounts claims in place of their directories. `moves` is by directory. Returns whether that has changed the workload.
+pub fn mount_claims(kind: Kind, workload: &mut Value, moves: &BTreeMap<String, String>) -> bool {
+    let claim_for = |volume: &Volume| moves.get(volume.host_path().path());
+    let volumes = workload.pod(kind).map(|pod| pod.spec().volumes()).unwrap_or_default();
+    if volumes.iter().all(|volume| claim_for(volume).is_none()) {
+        return false;
+    }
+    let Some(pod) = workload.pod_mut(kind) else {
+        return false;
+    };
+    for volume in Pod::of_mut(pod).spec_mut().volumes_mut() {
+        if let Some(claim) = claim_for(volume) {
+            *volume = Volume(
+                json!({"name": volume.name(), "persistentVolumeClaim": {"claimName": claim}}),
+            );
+        }
+    }
+    true
+}
 
 /// Gives a Deployment those anonymous claims of the `running` one that were filled from an earlier pod.
 pub(super) fn keep_mounted(wanted: &mut Value, running: &Value, live: &[Stored]) {

@@ -8,14 +8,14 @@ use skiff_client::Request;
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::policy::anonymous;
 use skiff_engine::policy::network::replica_count;
-use skiff_engine::policy::release::{Release, Source};
 use skiff_objects::AnyObject as _;
+use skiff_records::release::{Release, Source};
 
 use super::basis::Basis;
-use super::find;
 use super::project::Project;
 use super::target::{Service, Target};
 use super::view::{Template, claim};
+use super::{carried, find};
 use crate::objects::with_retries;
 use crate::objects::write::{Desired, Reach};
 use crate::{Error, Progress, Refusal};
@@ -55,12 +55,16 @@ impl Basis {
     /// # Errors
     /// [`Refusal::DataLeftBehind`].
     pub fn check_data(&self, target: &Target) -> Result<(), Refusal> {
+        let mut moves = carried::moves(&self.live);
+        moves.extend(target.moves.clone());
         for service in &target.services {
             let recorded = self.object(Kind::Deployment, &service.name);
             let running = service.workload().and_then(|desired| find(&self.live, &desired.key));
-            let before = running.or(recorded).unwrap_or(&Value::Null);
+            let mut before = running.or(recorded).cloned().unwrap_or_default();
+            let kind = service.workload().map_or(Kind::Deployment, |desired| desired.key.kind);
+            carried::mount_claims(kind, &mut before, &moves);
             let mut wanted = service.template().data();
-            for (mount, before) in Template::of(before).data() {
+            for (mount, before) in Template::of(&before).data() {
                 // After `down`, a user may have moved a directory into a claim on purpose.
                 let is_left = |after: &Data| {
                     *after != before && (running.is_some() || matches!(after, Data::HostPath(_)))
@@ -105,6 +109,18 @@ pub(super) fn lacks_port(plan: &Plan, services: &[&Service]) -> Option<Refusal> 
         let workload = (&service.workload()?.key).into();
         let taken = plan.ports_taken.iter().find(|remark| remark.object == workload)?;
         Some(Refusal::PortTaken { service: service.name.clone(), reason: taken.message.clone() })
+    })
+}
+
+/// The first service whose image no node has or can get.
+pub(super) fn lacks_image(plan: &Plan, services: &[&Service]) -> Option<Refusal> {
+    services.iter().find_map(|service| {
+        let workload = (&service.workload()?.key).into();
+        let missing = plan.images_missing.iter().find(|remark| remark.object == workload)?;
+        Some(Refusal::ImageMissing {
+            service: service.name.clone(),
+            reason: missing.message.clone(),
+        })
     })
 }
 
@@ -179,7 +195,7 @@ impl Project {
         Ok(())
     }
 
-    /// Refuses a port that is taken, and to stop a service whose successor cannot start.
+    /// Refuses a port that is taken, an image that is gone, and to stop a service whose successor cannot start.
     async fn check_plan(&self, basis: &Basis, target: &Target) -> Result<(), Error> {
         let stops_first = |service: &&Service| {
             let mut running = basis.live.iter().map(|(key, _)| key);
@@ -188,14 +204,21 @@ impl Project {
         };
         let starting = target.services.iter().filter(|service| service.starts_pods(&basis.live));
         let stopping: Vec<_> = starting.clone().filter(stops_first).collect();
+        let needs_stored_image = |service: &&Service| {
+            let template = service.template();
+            template.container().image_pull_policy() == "Never"
+                && !target.built.contains(&template.image().name)
+        };
+        let unbuilt: Vec<_> = starting.clone().filter(needs_stored_image).collect();
         let publishing: Vec<_> = starting.filter(|service| service.publishes_a_port()).collect();
-        if stopping.is_empty() && publishing.is_empty() {
+        if stopping.is_empty() && publishing.is_empty() && unbuilt.is_empty() {
             return Ok(());
         }
         let why = match self.forecast(basis, target).await {
             Ok(plan) if plan.settled => {
-                let refusal =
-                    lacks_port(&plan, &publishing).or_else(|| stops_for_good(&plan, &stopping));
+                let refusal = lacks_port(&plan, &publishing)
+                    .or_else(|| lacks_image(&plan, &unbuilt))
+                    .or_else(|| stops_for_good(&plan, &stopping));
                 return refusal.map_or(Ok(()), |refusal| Err(refusal.into()));
             }
             Ok(_) => "the forecast did not finish".to_owned(),

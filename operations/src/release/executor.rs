@@ -7,19 +7,20 @@ use serde_json::Value;
 use skiff_api::Key;
 use skiff_backup::wire::ReleaseData;
 use skiff_client::{Patch, WriteOptions};
-use skiff_engine::controllers::storage::copies::exchange::Replaced;
-use skiff_engine::policy::release::Release;
 use skiff_objects::PersistentVolumeClaim;
+use skiff_records::lease::LeaseId;
+use skiff_records::release::Release;
 use tokio::time::{Instant, sleep};
 
 use super::basis::Basis;
 use super::lease::Held;
-use super::ledger::{Intent, Ledger};
+use super::ledger::Ledger;
 use super::machine::{Action, Facts, Machine, Next};
 use super::observe::Observed;
-use super::opening::Opening;
+use super::opening::{Opening, Purpose};
 use super::project::Project;
 use crate::data::DataFailure;
+use crate::data::replace::Replaced;
 use crate::objects::write::Reach;
 use crate::objects::{POLL_INTERVAL, blocking, delete, with_retries};
 use crate::{Error, Progress};
@@ -34,7 +35,7 @@ impl Executor {
     /// Takes the lease, and runs [`Opening`]. It waits up to `wait` for other commands and their migrations.
     pub(super) async fn open(
         project: &Project,
-        intent: Option<Intent>,
+        purpose: Purpose,
         wait: Duration,
     ) -> Result<Self, Error> {
         let deadline = Instant::now() + wait;
@@ -50,7 +51,7 @@ impl Executor {
         let ledger = Ledger { project: project.name.clone(), basis: Basis::default(), release };
         let mut executor = Self { held, ledger };
         let deadline = now.after(deadline.saturating_duration_since(Instant::now()));
-        match executor.run(Opening::new(intent, deadline)).await {
+        match executor.run(Opening::new(purpose, deadline)).await {
             Ok(()) => Ok(executor),
             Err(error) => {
                 executor.held.free().await;
@@ -62,6 +63,10 @@ impl Executor {
     /// The project, with a client whose writes fail once another command has taken over.
     pub(super) const fn project(&self) -> &Project {
         &self.held.project
+    }
+
+    pub(super) const fn lease(&self) -> &LeaseId {
+        &self.held.id
     }
 
     /// Runs a machine to its end.
@@ -161,11 +166,11 @@ impl Executor {
                 facts.taken = taken.map_err(|_| DataFailure::Late(timeout.as_secs()))??;
             }
             Action::StagePoint(point) => project.on_server(&ReleaseData::Stage(point)).await?,
-            Action::Exchange { point, by, timeout } => {
+            Action::Exchange { point, by, writes, timeout } => {
                 let replaced: Replaced =
-                    project.on_server(&ReleaseData::Switch { point, by }).await?;
+                    project.on_server(&ReleaseData::Switch { point, by, writes }).await?;
                 project.tell(Progress::Note("The data is restored.".to_owned()));
-                project.session().until_replaced(&project.namespace, &replaced, timeout).await?;
+                project.session().until_gone(&replaced, timeout).await?;
             }
         }
         Ok(())
@@ -180,6 +185,7 @@ impl Project {
             if stored.status().phase() == "Bound" {
                 break;
             }
+            self.tell(Progress::Waiting(format!("Waiting for the volume of {}...", claim.name)));
             sleep(POLL_INTERVAL).await;
         }
         Ok(())

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 use skiff_api::{Kind, replicas};
-use skiff_engine::policy::release::DEFAULT_HOSTNAME;
 use skiff_node_contract::alias::ALIASES;
 use skiff_objects::{AnyObject as _, Pod};
+use skiff_records::release::DEFAULT_HOSTNAME;
 
 /// Changes an earlier copy of an object so that it has the identity of the `running` one.
 pub(super) fn keep(kind: Kind, wanted: &mut Value, running: &Value) {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Reason, protocol};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
-use skiff_engine::policy::release::{LEASE_DURATION, LEASE_PARAMETER, Lease};
+use skiff_records::lease::{LEASE_DURATION, LEASE_PARAMETER, Lease, LeaseId};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -31,6 +31,7 @@ pub(super) struct Clock {
 pub(super) struct Held {
     /// The project, with a client whose writes depend on the lease.
     pub(super) project: Project,
+    pub(super) id: LeaseId,
     pub(super) user: String,
     pub(super) clock: Clock,
     /// The cluster's revision when the lease was taken.
@@ -128,11 +129,12 @@ impl Project {
             self.tell(Progress::Waiting(waiting));
             sleep(POLL_INTERVAL).await;
         };
-        let guard = format!("{}/{holder}", key.name);
-        let client = self.client.with_query(LEASE_PARAMETER, guard);
-        let renewal = tokio::spawn(renew(client.clone(), key, holder));
+        let id = LeaseId { namespace: self.namespace.clone(), name: key.name.to_string(), holder };
+        let client = self.client.with_query(LEASE_PARAMETER, id.parameter());
+        let renewal = tokio::spawn(renew(client.clone(), key, id.holder.clone()));
         Ok(Held {
             project: Self { client, ..self.clone() },
+            id,
             user,
             clock,
             revision,

@@ -1,7 +1,7 @@
 //! What a command records: the project's releases, and its own entry among them. Pure.
 
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::release::{self, Outcome, Record, Release, Source, Step};
+use skiff_records::release::{self, Outcome, Record, Release, Source, Step};
 
 use super::basis::Basis;
 use super::machine::Action;

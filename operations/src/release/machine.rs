@@ -9,9 +9,10 @@ use serde_json::Value;
 use skiff_api::finding::Cause;
 use skiff_api::{Key, Millis};
 use skiff_diagnosis::Problem;
-use skiff_engine::policy::backup::release_points::{ReleaseId, ReleasePoint};
-use skiff_engine::policy::release::Record;
 use skiff_node_contract::answer::{Check, Grade};
+use skiff_records::points::{ReleaseId, ReleasePoint};
+use skiff_records::release::Record;
+use skiff_records::request::Request;
 
 use super::Stored;
 use super::ledger::Ledger;
@@ -100,8 +101,8 @@ pub(super) enum Action {
     },
     /// Copies a point's data beside the claims.
     StagePoint(ReleaseId),
-    /// Gives the claims the staged data, and waits until the project's former pods are gone.
-    Exchange { point: ReleaseId, by: ReleaseId, timeout: Duration },
+    /// Gives the claims the staged data in one write with these, and waits until the project's former pods are gone.
+    Exchange { point: ReleaseId, by: ReleaseId, writes: Vec<Request>, timeout: Duration },
 }
 
 /// What the executor has found out. Each field is as of the last action that reads it.

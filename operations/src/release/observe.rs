@@ -10,10 +10,10 @@ use skiff_client::request::{about, object_path};
 use skiff_client::{ClientError, ListOptions, Request};
 use skiff_diagnosis::Problem;
 use skiff_diagnosis::why::Explanation;
-use skiff_engine::policy::release::REVISION;
 use skiff_node_contract::answer::{Check, Grade, PORT, VISITED_ORIGIN};
 use skiff_node_contract::compose::NO_HEALTH_CHECK;
 use skiff_objects::{AnyObject as _, ContainerStatus, Event, Pod, Workload};
+use skiff_records::release::REVISION;
 
 use super::judge::Seen;
 use super::project::Project;

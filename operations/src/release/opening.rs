@@ -2,20 +2,30 @@
 //! records what others have changed. Pure.
 
 use skiff_api::{Kind, Millis};
-use skiff_engine::policy::release::Release;
 use skiff_objects::Pod;
+use skiff_records::release::Release;
 
 use super::ledger::{Intent, Ledger};
 use super::machine::{Action, Facts, Machine, Next};
 use super::{find, view};
-use crate::{Error, Progress};
+use crate::{Error, Progress, Refusal};
 
 pub(super) struct Opening {
-    /// What to record at the end, if the command knows that yet.
-    intent: Option<Intent>,
+    purpose: Purpose,
     /// Until when it waits.
     deadline: Millis,
     phase: Phase,
+}
+
+/// What a command opens a project for.
+#[derive(Clone)]
+pub(super) enum Purpose {
+    /// A release, whose intent is recorded at the end.
+    Release(Intent),
+    /// Returning or removing, which is chosen afterwards.
+    Return,
+    /// Replacing data. It records nothing, and refuses if a release has taken effect after the one with this number.
+    Data { seen: u32 },
 }
 
 #[derive(Clone, Copy)]
@@ -35,26 +45,40 @@ impl Machine for Opening {
         facts: &Facts,
         last: Result<(), Error>,
     ) -> Next<Self::Output> {
-        if last.is_err() {
-            return Next::End(last);
+        match (&self.purpose, last) {
+            (_, Ok(())) => {}
+            // A restore is the remedy for that.
+            (Purpose::Data { .. }, Err(Error::Damaged { .. })) => return Next::End(Ok(())),
+            (_, Err(error)) => return Next::End(Err(error)),
         }
         match self.phase {
             Phase::Read => self.go(Phase::AwaitMigrations, vec![Action::ReadBasis]),
             Phase::AwaitMigrations => self.await_migrations(ledger, facts.now),
-            Phase::Record => {
-                note_ended_migrations(ledger, facts);
-                let mut actions = adopt(ledger, facts.now);
-                actions.extend(self.intent.take().map(|intent| ledger.begin(intent)));
-                self.go(Phase::Done, actions)
-            }
+            Phase::Record => self.record(ledger, facts),
             Phase::Done => Next::End(Ok(())),
         }
     }
 }
 
 impl Opening {
-    pub(super) const fn new(intent: Option<Intent>, deadline: Millis) -> Self {
-        Self { intent, deadline, phase: Phase::Read }
+    pub(super) const fn new(purpose: Purpose, deadline: Millis) -> Self {
+        Self { purpose, deadline, phase: Phase::Read }
+    }
+
+    fn record(&mut self, ledger: &mut Ledger, facts: &Facts) -> Next<Result<(), Error>> {
+        if let Purpose::Data { seen } = self.purpose {
+            let effective = ledger.basis.record.last_effective();
+            if effective > seen {
+                return Next::End(Err(Refusal::ChangedMeanwhile(effective).into()));
+            }
+            return Next::End(Ok(()));
+        }
+        note_ended_migrations(ledger, facts);
+        let mut actions = adopt(ledger, facts.now);
+        if let Purpose::Release(intent) = &self.purpose {
+            actions.push(ledger.begin(intent.clone()));
+        }
+        self.go(Phase::Done, actions)
     }
 
     fn go(&mut self, phase: Phase, actions: Vec<Action>) -> Next<Result<(), Error>> {

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use skiff_api::protocol;
 use skiff_backup::wire::ReleaseData;
 use skiff_client::Request;
-use skiff_engine::policy::backup::release_points::ReleasePoint;
+use skiff_records::points::ReleasePoint;
 
 use super::project::Project;
 use crate::Error;

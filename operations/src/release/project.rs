@@ -3,8 +3,8 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind, Reason, json};
 use skiff_client::{Client, ClientError, ListOptions};
-use skiff_engine::policy::release::{self, COMPOSE_PROJECT};
 use skiff_objects::AnyObject as _;
+use skiff_records::release::{self, COMPOSE_PROJECT};
 
 use super::Stored;
 use crate::objects::merge::LAST_APPLIED;

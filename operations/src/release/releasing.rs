@@ -5,9 +5,9 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::{Kind, Millis};
-use skiff_engine::policy::backup::release_points::ReleaseId;
-use skiff_engine::policy::release::Step;
+use skiff_api::Millis;
+use skiff_records::points::ReleaseId;
+use skiff_records::release::Step;
 
 use super::failure::{Aftermath, Failure};
 use super::ledger::Ledger;
@@ -182,19 +182,15 @@ impl Releasing {
         self.go(Phase::Announce, actions)
     }
 
-    /// Writes the target without waiting, so that only its code ever starts on the data that is then exchanged.
+    /// Changes the code and the data in one write, so that neither ever runs with the other's predecessor.
     fn exchange(&self, ledger: &Ledger) -> Vec<Action> {
         let Data::Exchange(point) = self.data else {
             return Vec::new();
         };
+        let writes = self.target.as_one_write(&ledger.basis.live);
+        let by = (&ledger.release).into();
         let timeout = self.options.timeout;
-        let leaving = ledger.basis.live.iter().filter(|stored| self.target.deletes(stored));
-        let mut actions = vec![Action::Delete { objects: leaving.cloned().collect(), timeout }];
-        let lasting = self.target.objects().filter(|wanted| wanted.key.kind != Kind::Pod);
-        actions.extend(lasting.cloned().map(Action::Write));
-        actions.push(Action::Exchange { point, by: (&ledger.release).into(), timeout });
-        actions.push(Action::ReadObjects);
-        actions
+        vec![Action::Exchange { point, by, writes, timeout }, Action::ReadObjects]
     }
 
     fn after_switch(

@@ -8,8 +8,8 @@ use skiff_api::json::{self, annotation};
 use skiff_api::{Kind, volume};
 use skiff_backup::wire::ReleaseData;
 use skiff_client::{DeleteOptions, ListOptions};
-use skiff_engine::policy::release::LABEL;
 use skiff_objects::PersistentVolume;
+use skiff_records::release::LABEL;
 use tokio::time::Instant;
 
 use super::project::Project;

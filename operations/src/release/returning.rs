@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::Kind;
-use skiff_engine::policy::release::{self, Outcome, Release, Step};
+use skiff_records::release::{self, Release, Step};
 
 use super::back::{self, Goal, Return};
 use super::back_with_data::{self, Choice};
@@ -65,7 +65,7 @@ enum Phase {
 impl Decision {
     pub(super) fn new(basis: &Basis, goal: Goal) -> Result<Self, Refusal> {
         let to = back::choose(basis, goal)?;
-        Ok(Self { to, goal, data: None, last_effective: last_effective(basis) })
+        Ok(Self { to, goal, data: None, last_effective: basis.record.last_effective() })
     }
 }
 
@@ -75,15 +75,6 @@ impl RollbackOptions {
     pub const fn new(timeout: Duration) -> Self {
         Self { timeout, force: false, takes_point: true, pause_max: None }
     }
-}
-
-/// The number of the last release that has succeeded, or has failed and stays.
-fn last_effective(basis: &Basis) -> u32 {
-    let is_effective = |release: &&Release| {
-        release.outcome == Outcome::Succeeded
-            || release.outcome == Outcome::Failed && !release.left.is_empty()
-    };
-    basis.record.items.iter().filter(is_effective).map(|release| release.number).max().unwrap_or(0)
 }
 
 impl Machine for Returning {
@@ -132,7 +123,7 @@ impl Returning {
         if again == Ok(Return::Nothing) {
             return Ok(Next::End(Ok(Return::Nothing)));
         }
-        let effective = last_effective(&ledger.basis);
+        let effective = ledger.basis.record.last_effective();
         if effective > self.decision.last_effective || again? != self.decision.to {
             return Err(Refusal::ChangedMeanwhile(effective).into());
         }
@@ -179,7 +170,7 @@ impl Returning {
             if !choice.is_restored {
                 let copying = "Copying the data of the restore point...".to_owned();
                 actions.push(Action::Tell(Progress::Waiting(copying)));
-                actions.push(Action::StagePoint(choice.point));
+                actions.extend([Action::StagePoint(choice.point), Action::ReadObjects]);
             }
         }
         Ok(self.go(Phase::Prepare(target), actions))

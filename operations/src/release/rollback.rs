@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use skiff_api::Kind;
 use skiff_diagnosis::plan::Plan;
-use skiff_engine::policy::release::{Outcome, Release};
+use skiff_records::release::{Outcome, Release};
 
 use super::back::{Goal, Return};
 use super::basis::Basis;
 use super::executor::Executor;
 use super::failure::Failure;
 use super::lease::Clock;
+use super::opening::Purpose;
 use super::project::Project;
 use super::returning::{Decision, Removing, Returning, RollbackOptions};
 use super::snapshot::Snapshot;
@@ -127,7 +128,7 @@ impl Project {
         if decision.to == Return::Nothing {
             return Ok((Return::Nothing, NOTHING.to_owned()));
         }
-        let opened = Box::pin(Executor::open(self, None, options.timeout)).await;
+        let opened = Box::pin(Executor::open(self, Purpose::Return, options.timeout)).await;
         let mut executor = opened.map_err(Failure::before_lease)?;
         let result = executor.run(Returning::new(decision, options)).await;
         let own = executor.ledger.release.number;
@@ -157,7 +158,7 @@ impl Project {
         timeout: Duration,
         is_kept: impl Fn(&Stored) -> bool,
     ) -> Result<Vec<Stored>, Error> {
-        let mut executor = Box::pin(Executor::open(self, None, timeout)).await?;
+        let mut executor = Box::pin(Executor::open(self, Purpose::Return, timeout)).await?;
         let found = executor.ledger.basis.live.clone();
         let removing = Removing::new(&executor.ledger.basis, is_kept, timeout);
         let removed = executor.run(removing).await;

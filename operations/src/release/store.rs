@@ -6,8 +6,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ClientError, DeleteOptions, ListOptions, Patch, WriteOptions};
-use skiff_engine::policy::release::{LABEL, Record, Release, Standing};
 use skiff_objects::AnyObject as _;
+use skiff_records::release::{LABEL, Record, Release, Standing};
 
 use super::basis::Basis;
 use super::lease::Clock;
@@ -95,7 +95,7 @@ impl Project {
         namespaces.find(|namespace| *namespace != self.namespace).map(str::to_owned)
     }
 
-    async fn record(&self) -> Result<Record, Error> {
+    pub(super) async fn record(&self) -> Result<Record, Error> {
         let key = self.own_key(Kind::ConfigMap);
         match with_retries(|| self.client.get_opt::<Value>(&key)).await? {
             Some(stored) => Record::read(&stored).map_err(|_| self.damaged(&key)),

@@ -3,6 +3,7 @@
 
 mod baseline;
 mod report;
+mod sites;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,6 +46,8 @@ pub(super) struct Switch {
     /// The objects before the first write.
     live: Vec<Stored>,
     baseline: baseline::Baseline,
+    /// The running sites that it keeps or removes.
+    sites: BTreeMap<String, sites::Site>,
     /// The first request for each service's new pods.
     checks: BTreeMap<String, Check>,
     /// The services that have not been written, with what they wait for.
@@ -94,11 +97,16 @@ impl Machine for Switch {
             Phase::Start => {
                 self.began = facts.now;
                 self.live.clone_from(&ledger.basis.live);
+                self.sites = self.find_sites();
+                if !self.options.checks_answers || ledger.release.left.is_empty() {
+                    self.sites.retain(|_, site| site.successor.is_some());
+                }
                 (Phase::NoteChanges, vec![self.read_pods()])
             }
             Phase::NoteChanges => (Phase::AskFormer, self.note_changes(&ledger.basis, facts)),
             Phase::AskFormer => (Phase::WriteShared, self.ask_former(facts)),
             Phase::WriteShared => {
+                self.note_sites(facts);
                 self.choose_checks(facts);
                 (Phase::Observe, self.write_shared(facts.now))
             }
@@ -137,6 +145,7 @@ impl Switch {
             began: Millis(0),
             live: Vec::new(),
             baseline: baseline::Baseline::default(),
+            sites: BTreeMap::new(),
             checks: BTreeMap::new(),
             rerouted: BTreeSet::new(),
             judge: Judge::new(options.is_patient),
@@ -151,7 +160,8 @@ impl Switch {
     }
 
     fn read_pods(&self) -> Action {
-        Action::ReadPods(self.target.services.iter().map(|service| service.name.clone()).collect())
+        let written = self.target.services.iter().map(|service| &service.name);
+        Action::ReadPods(written.chain(self.sites.keys()).cloned().collect())
     }
 
     fn time_left(&self, now: Millis) -> Duration {
@@ -220,6 +230,9 @@ impl Switch {
                 report::fail(service, Fault::Timeout(self.options.timeout, why))
             }
             (_, Some((_, why))) => self.ask_for_problems(why, facts),
+            (_, None) if self.sites.values().any(|site| site.successor.is_some()) => {
+                (Phase::Observe, self.retire_sites(|_| true, facts))
+            }
             (_, None) => self.watch(ledger, facts),
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::finding::Cause;
-use skiff_engine::policy::release::Outcome;
+use skiff_records::release::Outcome;
 use skiff_util::Chain;
 
 use super::back::{self, Restoration};

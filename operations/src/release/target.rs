@@ -6,9 +6,10 @@ use serde_json::Value;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
 use skiff_diagnosis::plan::{Question, Scenario};
-use skiff_engine::policy::release::Image;
 use skiff_node_contract::answer::{Check, Grade};
 use skiff_objects::{AnyObject as _, Pod};
+use skiff_records::release::Image;
+use skiff_records::request::Request;
 
 use super::project::SERVICE_KINDS;
 use super::snapshot::{digest, id, is_config};
@@ -33,6 +34,8 @@ pub struct Target {
     pub leaving: Vec<Key>,
     /// The built images that are sent before it starts.
     pub built: Vec<String>,
+    /// The claims that get the data of a node's directory before it starts, by that directory.
+    pub moves: BTreeMap<String, String>,
 }
 
 /// One service of a release.
@@ -251,6 +254,21 @@ impl Target {
             (before != after).then(|| (service.name.clone(), before))
         });
         changed.collect()
+    }
+
+    /// Its requests, for one atomic write. A workload cannot be created again in the write that deletes it, and a pod must
+    /// not start before its predecessor has stopped, so those are left to the switch.
+    pub(super) fn as_one_write(&self, live: &[Stored]) -> Vec<Request> {
+        let deleted = live.iter().filter(|stored| self.deletes(stored));
+        let mut requests: Vec<_> = deleted.map(|(key, _)| delete::with_pods(key)).collect();
+        for wanted in self.objects().filter(|wanted| wanted.key.kind != Kind::Pod) {
+            let patched = self.patched(live, &wanted.key);
+            let is_recreated = patched.is_none() && find(live, &wanted.key).is_some();
+            if !is_recreated || !view::is_workload(&wanted.key) {
+                requests.extend(wanted.request(patched));
+            }
+        }
+        requests
     }
 
     /// The question for its forecast, and the objects that it would create again, which a forecast cannot show.

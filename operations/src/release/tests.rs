@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::release::{Action, Outcome, Release};
+use skiff_records::release::{Action, Outcome, Release};
 
 use super::back::{self, Restoration};
 use super::snapshot::Snapshot;

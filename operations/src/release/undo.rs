@@ -6,8 +6,8 @@ use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Client, ClientError, Request};
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::journal::CommandView;
-use skiff_engine::policy::release::{Action, LABEL, PREFIX, Record, UNDOES_PARAMETER};
 use skiff_objects::AnyObject as _;
+use skiff_records::release::{Action, LABEL, PREFIX, Record, UNDOES_PARAMETER};
 
 use super::back::Goal;
 use super::project::Project;

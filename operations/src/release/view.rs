@@ -8,12 +8,12 @@ use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind};
 use skiff_engine::object::references::config_references;
 use skiff_engine::policy::anonymous;
-use skiff_engine::policy::release::{Image, STOPPED};
 use skiff_node_contract::answer::{Answer, PORT};
 use skiff_objects::{
     AnyObject as _, Container, Ingress, NetworkPolicy, Pod, PodSpec, Service, TextMap, Volume,
     Workload,
 };
+use skiff_records::release::{Image, STOPPED};
 
 use super::Stored;
 use crate::objects::merge::LAST_APPLIED;

@@ -1,6 +1,7 @@
 //! Tests the way from a developer's source to HTTPS, with buildx, both of Docker's image stores and Pebble.
 
 mod compose;
+mod exchange;
 mod failover;
 mod identity;
 mod images;
@@ -114,6 +115,8 @@ mod full {
     mod keys;
     mod life;
     mod machines;
+    mod previous;
+    mod sqlite;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 //! copy the data into it. The claim is switched to that copy only afterwards, so a failed or interrupted command leaves
 //! the claim's data unchanged.
 
-mod data;
+pub(crate) mod data;
 mod list;
 mod replicated;
 
@@ -20,7 +20,9 @@ use skiff_engine::policy::backup::points::SCHEDULE;
 use skiff_engine::policy::backup::release_points::LOCATION;
 use skiff_objects::{settings, settings::AnySetting as _};
 use skiff_operations::data::recover::{self, Recovery};
-use skiff_operations::data::{self as operations, Session, volume_key};
+use skiff_operations::data::restore::Scope;
+use skiff_operations::data::{self as operations, Session, WAIT, volume_key};
+use skiff_operations::release::Leases;
 
 use super::backup::print_report;
 use crate::args::{Connection, VolumeCommand};
@@ -44,13 +46,20 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
             }
         }
         VolumeCommand::Restore { claim, from, node, restart_pods } => {
+            let session = operation::session(cluster);
+            let claim = cluster.key(Kind::PersistentVolumeClaim, &claim);
+            let scope = Scope::Claim { from: claim.clone(), to: claim.clone() };
+            let leases = Box::pin(Leases::take(&session, &scope, WAIT)).await?;
             let recovery = Recovery {
-                session: operation::session(cluster),
-                claim: cluster.key(Kind::PersistentVolumeClaim, &claim),
+                session,
+                claim,
                 node,
                 restarts_pods: restart_pods,
+                leases: leases.ids(),
             };
-            Box::pin(restore(&recovery, from)).await
+            let restored = Box::pin(restore(&recovery, from)).await;
+            leases.free().await;
+            restored
         }
         VolumeCommand::Purge { names } => purge(cluster, &names).await,
         VolumeCommand::Move { claim, node, from } => {
@@ -189,21 +198,12 @@ impl Claim {
         ))
     }
 
-    /// Replaces the data with that of a tar archive.
-    pub(crate) async fn import(&self, archive: &str, node: Option<String>) -> Result<(), CliError> {
-        let copy = self.reserve(node, Purpose::Restore).await?;
-        let to = format!("pv/{copy}");
-        let writing = Box::pin(data::upload(&self.session.client, archive, &to));
-        self.replace(&copy, writing).await?;
-        self.name_previous_data(&copy);
-        Ok(())
-    }
-
     async fn move_to(&self, node: &str) -> Result<(), CliError> {
         let node = node.strip_prefix("node/").unwrap_or(node);
-        let from = format!("pv/{}", self.volume_name()?);
-        let copy = self.reserve(Some(node.into()), Purpose::Move).await?;
-        self.replace_from(&from, &copy).await?;
+        self.volume_name()?;
+        let copy =
+            self.step(Step::Reserve { node: Some(node.into()), purpose: Purpose::Move }).await?;
+        self.move_into(&copy).await?;
         print::line(&format!("{} is on node {node}", self.key.name))?;
         if let Some(last) = annotation(&self.volume, LAST_BACKUP).strip_prefix("pv/")
             && let Ok(last) = self.session.client.get::<Value>(&volume_key(last)).await
@@ -214,12 +214,6 @@ impl Claim {
             );
         }
         self.step(Step::Discard(copy)).await?;
-        Ok(())
-    }
-
-    async fn replace_from(&self, from: &str, copy: &str) -> Result<(), CliError> {
-        let to = format!("pv/{copy}");
-        self.replace(copy, self.transfer(from, &to)).await?;
         Ok(())
     }
 }

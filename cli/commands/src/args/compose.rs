@@ -155,9 +155,6 @@ pub struct TargetArgs {
     /// Node that stores the volumes; services that write to volumes run there
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
-    /// Keep new named volumes in directories below /var/lib/skiff-volumes instead of claims
-    #[arg(long)]
-    pub volume_dirs: bool,
 }
 
 /// Arguments of `skiff compose convert`.

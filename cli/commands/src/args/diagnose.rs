@@ -102,6 +102,8 @@ pub struct UndoCommandArgs {
     /// Maximum time to wait for objects that are still being deleted, and for the services of a release
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
+    #[command(flatten)]
+    pub point: super::compose::PointArgs,
     /// Output format of the plan
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<VersionFormat>,

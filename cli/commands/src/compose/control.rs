@@ -7,12 +7,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_client::{DeleteOptions, Patch, WriteOptions};
-use skiff_engine::policy::release::STOPPED;
 use skiff_objects::{CronJob, Pod, Workload};
 use skiff_operations::objects::POLL_INTERVAL;
 use skiff_operations::release::dependencies::{add_dependencies, add_dependents, links, waves};
 use skiff_operations::release::view::{self, service_of, start_patch};
 use skiff_operations::release::{Stored, Until};
+use skiff_records::release::STOPPED;
 use tokio::time::{Instant, sleep};
 
 use super::inspect::{self, Deployed};

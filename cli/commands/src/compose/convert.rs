@@ -64,12 +64,12 @@ pub(super) struct Destination {
     pub is_up: bool,
     /// The names of the namespace's claims.
     pub claims: BTreeSet<String>,
-    /// Those of `claims` that have the project's label. Only they take precedence over a directory.
-    pub own_claims: BTreeSet<String>,
-    /// The names of the namespace's volumes that exist as directories on a node.
+    /// Those of `claims` that have a volume.
+    pub bound_claims: BTreeSet<String>,
+    /// The names of the namespace's volumes that are still directories on a node.
     pub directories: BTreeSet<String>,
-    /// Whether a new named volume becomes a directory too.
-    pub avoids_claims: bool,
+    /// Whether the command moves those into claims.
+    pub moves_directories: bool,
     /// The unsafe sysctls that each node allows.
     pub sysctls: Vec<Vec<String>>,
     /// The image of each service, once it is built.
@@ -150,6 +150,8 @@ pub(super) struct Conversion {
     pub steps: Vec<OrderedService>,
     /// What the file asks of each claim.
     pub wishes: BTreeMap<String, Wish>,
+    /// The claims whose data is still in a node's directory, by that directory.
+    pub moves: BTreeMap<String, String>,
 }
 
 /// A converted service and its dependencies.
@@ -247,13 +249,14 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         steps.iter_mut().for_each(OrderedService::record_dependencies);
     }
     let wishes = std::mem::take(&mut shared.volumes.wishes);
+    let moves = std::mem::take(&mut shared.volumes.moves);
     let objects = [
         shared.volumes.into_claims(),
         shared.contents.into_objects(),
         shared.variables,
         shared.networks.policies(),
     ];
-    let mut conversion = Conversion { shared: objects.concat(), steps, wishes };
+    let mut conversion = Conversion { shared: objects.concat(), steps, wishes, moves };
     selection::narrow(&mut conversion, context.target, remarks);
     conversion
 }

@@ -17,7 +17,7 @@ use crate::json;
 use crate::verbs::operation;
 
 /// Label on every object that `up` creates. Its value is the project name.
-pub(super) const LABEL: &str = skiff_engine::policy::release::COMPOSE_PROJECT;
+pub(super) const LABEL: &str = skiff_records::release::COMPOSE_PROJECT;
 
 /// Pod annotation that holds a hash of the objects whose change replaces the pod.
 const FILES: &str = "compose.skiff.io/files";

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::replicas::UNTIL_SUCCESS;
 use skiff_engine::policy::anonymous;
-use skiff_engine::policy::release::DEFAULT_HOSTNAME;
 use skiff_node_contract::compose::{ANNOTATION, Options};
 use skiff_objects::{AnyObject as _, Container, EnvVar, ObjectMeta, Pod};
 use skiff_operations::objects::merge::LAST_APPLIED;
 use skiff_operations::release::dependencies::add_dependencies;
 use skiff_operations::release::{LABEL_VERSION, Stored, view};
+use skiff_records::release::DEFAULT_HOSTNAME;
 
 use super::convert::{Destination, OrderedService};
 use super::inspect::{self, Deployed};

@@ -8,11 +8,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
+use skiff_client::request::object_path;
 use skiff_client::{ListOptions, Patch, WriteOptions};
 use skiff_engine::policy::anonymous::Replacement;
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
 use skiff_objects::{AnyObject as _, ConfigMap, Pod};
+use skiff_records::request::Request;
 
 use super::convert::{Conversion, Destination, VOLUME};
 use super::project::{Project, ProjectName};
@@ -58,15 +60,13 @@ impl HostData {
         let Some(node) = &self.node else {
             return Ok(());
         };
-        // Underscores and dashes distinguish projects, but an object's name has no underscores.
-        let name = format!("compose.{}", text::label(&project.name).replace('_', "0.0"));
-        let key = Key::new(Kind::ConfigMap, &cluster.namespace, &name);
+        let key = record_key(cluster, project);
         let (client, options) = (&cluster.client, WriteOptions::default());
         let old = client.get_opt::<Value>(&key).await?;
         let mut directories = self.directories.clone();
         directories.extend(old.iter().flat_map(|record| recorded(ConfigMap::of(record))));
         let new = json!({"apiVersion": "v1", "kind": "ConfigMap",
-            "metadata": {"name": name, "labels": {RECORD: text::label(&project.name)}},
+            "metadata": {"name": key.name, "labels": {RECORD: text::label(&project.name)}},
             "data": {"node": node, "directories": directories.into_iter().collect::<Vec<_>>().join(",")}});
         let _: Value = match old {
             Some(_) => client.patch(&key, None, &Patch::Merge(new), &options).await?,
@@ -74,6 +74,31 @@ impl HostData {
         };
         Ok(())
     }
+
+    /// Records a project's node. Returns the request that says that these of its directories have moved into claims.
+    pub(super) async fn note_moved(
+        cluster: &Cluster,
+        project: &ProjectName,
+        node: &str,
+        paths: impl Iterator<Item = &String>,
+    ) -> Result<Request, CliError> {
+        Self { node: Some(node.to_owned()), ..Self::default() }.record(cluster, project).await?;
+        let key = record_key(cluster, project);
+        let mut names = moved(&cluster.client.get(&key).await?);
+        names.extend(paths.filter_map(|path| Some(path.rsplit_once('/')?.1.to_owned())));
+        let patch = json!({"data": {"moved": names.into_iter().collect::<Vec<_>>().join(",")}});
+        Ok(Request::new("PATCH", object_path(&key, None), &patch))
+    }
+}
+
+fn record_key(cluster: &Cluster, project: &ProjectName) -> Key {
+    // Underscores and dashes distinguish projects, but an object's name has no underscores.
+    let name = format!("compose.{}", text::label(&project.name).replace('_', "0.0"));
+    cluster.key(Kind::ConfigMap, &name)
+}
+
+fn moved(record: &ConfigMap) -> BTreeSet<String> {
+    listed(record.data().text("moved"), "")
 }
 
 fn recorded(record: &ConfigMap) -> BTreeSet<String> {
@@ -146,28 +171,31 @@ pub(super) async fn target(
     let claims =
         cluster.list(Kind::PersistentVolumeClaim, Some(namespace), &ListOptions::default()).await?;
     let (known, directories) = host_data(cluster, id, existing, &nodes).await?;
-    let own_claims = existing.iter().filter(|(key, _)| key.kind == Kind::PersistentVolumeClaim);
-    // A user who may not list nodes can have created directories only with `--node`.
-    let is_unknown = nodes.iter().any(|node| node.directories.is_none())
-        || nodes.is_empty() && args.node.is_some();
+    let is_bound = |claim: &&Value| skiff_api::volume::volume_ref(claim).is_some();
     let mut target = Destination {
         namespace: namespace.to_owned(),
         node: None,
         is_up: true,
         claims: claims.iter().map(|claim| json::name(claim).to_owned()).collect(),
-        own_claims: own_claims.map(|(key, _)| key.name.to_string()).collect(),
+        bound_claims: claims
+            .iter()
+            .filter(is_bound)
+            .map(|claim| json::name(claim).to_owned())
+            .collect(),
         directories,
-        avoids_claims: args.volume_dirs || is_unknown,
         sysctls: nodes.iter().map(|node| node.sysctls.clone()).collect(),
         variables: project.kept_variables.clone(),
         selected: text::names(selected),
         ..Destination::default()
     };
-    let needs = Needs::of(&project.try_convert(&target).0, &claims, namespace)?;
-    if is_unknown && !needs.directories.is_subset(&target.directories) {
-        print::warning(
-            "cannot tell which volumes exist as directories, so no claims are created; that needs upgraded agents and the right to list nodes",
-        );
+    let needs = Needs::of(&project.try_convert(&target).0, &claims)?;
+    if let Some(node) = nodes.iter().find(|node| node.directories.is_none())
+        && needs.has_new_claims
+    {
+        return Err(CliError::Usage(format!(
+            "node {} has not reported whether the project has data in {VOLUMES}; make that directory readable there, or wait a minute",
+            node.name
+        )));
     }
     let (node, warning) = choose(&needs, args.node.as_deref(), known.node.as_deref(), &nodes)
         .map_err(CliError::Usage)?;
@@ -179,7 +207,7 @@ pub(super) async fn target(
     Ok(target)
 }
 
-/// What the project is known to have used, and all directories that it may use.
+/// What the project is known to have used, and all directories that may have its data.
 async fn host_data(
     cluster: &Cluster,
     id: &ProjectName,
@@ -189,10 +217,12 @@ async fn host_data(
     let namespace = cluster.namespace.as_str();
     let mut known = HostData::of(existing.iter().map(|(_, object)| object), namespace);
     let mut of_others = BTreeSet::new();
+    let mut in_claims = BTreeSet::new();
     for record in
         cluster.list(Kind::ConfigMap, Some(namespace), &ListOptions::labels(RECORD)).await?
     {
         let record = ConfigMap::of(&record);
+        in_claims.extend(moved(record));
         if marks::label(record, RECORD) == Some(&text::label(&id.name)) {
             known.node.get_or_insert_with(|| record.data().text("node").to_owned());
             known.directories.extend(recorded(record));
@@ -213,9 +243,9 @@ async fn host_data(
         })
     };
     let reported = nodes.iter().flat_map(|node| node.directories.iter().flatten());
-    let all =
+    let all: BTreeSet<_> =
         reported.filter(|name| !is_foreign(name)).chain(&known.directories).cloned().collect();
-    Ok((known, all))
+    Ok((known, &all - &in_claims))
 }
 
 /// The storage that a project uses.
@@ -223,6 +253,7 @@ async fn host_data(
 struct Needs {
     has_host_paths: bool,
     has_claims: bool,
+    has_new_claims: bool,
     directories: BTreeSet<String>,
     /// The existing claims that are on a node, with that node.
     placed_claims: Vec<(String, String)>,
@@ -231,12 +262,15 @@ struct Needs {
 }
 
 impl Needs {
-    fn of(conversion: &Conversion, claims: &[Value], namespace: &str) -> Result<Self, CliError> {
+    fn of(conversion: &Conversion, claims: &[Value]) -> Result<Self, CliError> {
         let mut units = conversion.steps.iter().map(|step| &step.unit);
         let mut needs = Self {
-            directories: HostData::of(units.clone().flat_map(|unit| &unit.objects), namespace)
-                .directories,
-            has_host_paths: units.any(|unit| unit.is_on_node),
+            directories: conversion
+                .moves
+                .keys()
+                .filter_map(|path| Some(path.rsplit_once('/')?.1.to_owned()))
+                .collect(),
+            has_host_paths: units.any(|unit| unit.is_on_node) || !conversion.moves.is_empty(),
             ..Self::default()
         };
         for wanted in conversion
@@ -248,6 +282,7 @@ impl Needs {
             needs.has_claims = true;
             let name = json::name(wanted);
             let Some(found) = claims.iter().find(|claim| json::name(claim) == name) else {
+                needs.has_new_claims = true;
                 continue;
             };
             let (volume, node) =
@@ -363,6 +398,7 @@ mod tests {
             let needs = Needs {
                 has_host_paths: true,
                 has_claims: true,
+                has_new_claims: false,
                 directories: listed("data", ""),
                 placed_claims: claim
                     .map(|node: &str| ("db".into(), node.into()))

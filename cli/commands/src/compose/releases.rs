@@ -1,8 +1,8 @@
 //! `skiff releases`: prints the record of a project's releases.
 
 use serde_json::json;
-use skiff_engine::policy::release::Release;
 use skiff_operations::release::Project;
+use skiff_records::release::Release;
 
 use super::project::{self, ProjectName};
 use super::{deploy, marks, text};

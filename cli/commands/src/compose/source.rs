@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
-use skiff_engine::policy::release::Source;
+use skiff_records::release::Source;
 use tokio::process::Command;
 
 pub(super) async fn of(dir: &Path, files: Vec<String>) -> Source {

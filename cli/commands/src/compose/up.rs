@@ -5,11 +5,13 @@ mod anonymous;
 pub(super) mod build;
 pub(super) mod claims;
 mod clone;
+mod directories;
 mod docker;
 mod hostnames;
 mod images;
 pub(super) mod import;
 mod logins;
+mod packer;
 mod platform;
 pub(super) mod pull;
 mod push;
@@ -24,10 +26,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
-use skiff_engine::policy::release::{Action, Source};
 use skiff_objects::{ContainerPort, Pod};
 use skiff_operations::objects::write::{Desired, Form, Reach};
 use skiff_operations::release::{self, Attempt, Basis, Intent, Options, Running};
+use skiff_records::release::{Action, Source};
 use tokio::time::Instant;
 
 use super::convert::{self, Conversion};
@@ -67,6 +69,8 @@ struct Prepared<'a> {
     keeping: anonymous::Keeping,
     /// The contact address for ACME, if it is to be stored.
     contact: Option<String>,
+    /// The node for its directories and new claims.
+    node: Option<String>,
 }
 
 /// Runs `skiff compose up`.
@@ -230,6 +234,7 @@ impl Request<'_> {
         }
         let mut known =
             placement::target(cluster, project, existing, &args.target, &args.services).await?;
+        known.moves_directories = true;
         known.without_dependencies = args.no_deps;
         known.serving_http = routes::serving_http(project, basis);
         known.clone = clone::hosts(cluster).await?;
@@ -275,6 +280,7 @@ impl Request<'_> {
             target,
             images,
             contact,
+            node: known.node,
         })
     }
 
@@ -307,6 +313,11 @@ impl Request<'_> {
         }
         for line in prepared.claims.iter().flat_map(claims::Change::lines) {
             print::note(&line);
+        }
+        for (path, claim) in &prepared.target.moves {
+            print::note(&format!(
+                "The claim {claim} gets the data of {path}; its services stop meanwhile."
+            ));
         }
         let (mut question, recreated) = prepared.target.question(&basis.live);
         for key in recreated {
@@ -372,7 +383,7 @@ impl Prepared<'_> {
     async fn prepare_data(
         &self,
         cluster: &Cluster,
-        attempt: &Attempt,
+        attempt: &mut Attempt,
         timeout: Duration,
     ) -> Result<(), CliError> {
         let guarded = Cluster {
@@ -385,7 +396,19 @@ impl Prepared<'_> {
         let objects = wanted.chain(live.iter().map(|(_, object)| object));
         let data = HostData::of(objects, &cluster.namespace);
         data.record(&guarded, &self.project.id).await?;
-        Box::pin(claims::apply(&guarded, &self.claims, live, timeout)).await?;
+        Box::pin(claims::apply(&guarded, &self.claims, attempt.lease(), timeout)).await?;
+        if !self.target.moves.is_empty() {
+            let place = (&self.project.id, self.node.as_deref().unwrap_or_default());
+            Box::pin(directories::move_into_claims(
+                &guarded,
+                attempt,
+                place,
+                &self.target,
+                timeout,
+            ))
+            .await?;
+            attempt.refresh().await?;
+        }
         self.keeping.announce(&guarded).await
     }
 }

@@ -21,7 +21,7 @@ use crate::output::print;
 /// Interval between updates on a terminal.
 const TERMINAL_EVERY: Duration = Duration::from_millis(500);
 /// Interval between lines when standard error is not a terminal.
-const LOG_EVERY: Duration = Duration::from_secs(10);
+const LOG_EVERY: Duration = Duration::from_secs(4);
 /// Maximum time without upload progress. The server gives up on a stalled node sooner than this, so the user sees the
 /// server's error, which names the cause.
 const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(20 * 60);

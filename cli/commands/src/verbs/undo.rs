@@ -202,7 +202,12 @@ async fn roll_back(
         // Standard output has only the plan.
         project.observer = std::sync::Arc::new(drop);
     }
-    let done = operation::roll_back(&project, decision, RollbackOptions::new(args.timeout)).await?;
+    let options = RollbackOptions {
+        takes_point: !args.point.no_restore_point,
+        pause_max: args.point.max_pause,
+        ..RollbackOptions::new(args.timeout)
+    };
+    let done = operation::roll_back(&project, decision, options).await?;
     if done != Return::Nothing {
         print::note(&format!("Command {id} is undone."));
     }

@@ -5,7 +5,7 @@ use skiff_api::{Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::why::Explanation;
 use skiff_diagnosis::{Problem, Repair, plan::Question};
-use skiff_engine::policy::release;
+use skiff_records::release;
 
 use crate::args::WhyArgs;
 use crate::client::connect::Cluster;

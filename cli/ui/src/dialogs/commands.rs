@@ -201,9 +201,16 @@ impl Task {
                 None
             }
             Self::Recover(claim, from, restarts_pods) => {
+                let scope = Scope::Claim { from: claim.clone(), to: claim.clone() };
+                let held =
+                    Box::pin(release::Leases::take(&session, &scope, skiff_operations::data::WAIT))
+                        .await?;
+                let leases = held.ids();
                 let recovery =
-                    Recovery { session: session.clone(), claim, node: None, restarts_pods };
-                Box::pin(recovery.run(Some(from))).await?
+                    Recovery { session: session.clone(), claim, node: None, restarts_pods, leases };
+                let report = Box::pin(recovery.run(Some(from))).await;
+                held.free().await;
+                report?
             }
             Self::Purge(volume) => recover::purge(&session, &volume).await.map(|()| None)?,
         };

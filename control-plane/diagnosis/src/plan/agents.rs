@@ -58,7 +58,11 @@ impl Simulation<'_> {
         }
         let value = pod.to_value();
         let missing = missing_config(&self.state, &value).first().map(ToString::to_string);
-        if let Some(obstacle) = missing.or_else(|| self.missing_image(pod, &value)) {
+        let image = if missing.is_none() { self.missing_image(pod, &value) } else { None };
+        if image.is_some() {
+            self.without_image.insert(pod.key().clone());
+        }
+        if let Some(obstacle) = missing.or(image) {
             self.obstacles.insert(pod.key().clone(), obstacle);
             return None;
         }

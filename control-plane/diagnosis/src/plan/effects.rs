@@ -114,6 +114,12 @@ impl Report<'_> {
                 }
                 (Some(_), Some(_), _) => continue,
             };
+            let missing = remark(&pod.workload, &reason);
+            if pod.last.as_ref().is_some_and(|last| run.without_image.contains(last.key()))
+                && !self.plan.images_missing.contains(&missing)
+            {
+                self.plan.images_missing.push(missing);
+            }
             *group.entry((&pod.workload, node, reason)).or_default() += 1;
             let unplaced = if to == Some("") { pod.last.as_ref() } else { None };
             self.taken_port(&pod.workload, unplaced);

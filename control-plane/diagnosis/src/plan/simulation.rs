@@ -43,6 +43,8 @@ pub(super) struct Simulation<'a> {
     pub(super) for_agents: BTreeSet<Key>,
     /// Why pods cannot start, or cannot be evicted.
     pub(super) obstacles: BTreeMap<Key, String>,
+    /// Those of the pods whose obstacle is their image.
+    pub(super) without_image: BTreeSet<Key>,
     /// Whether admission webhooks or policies would review a new pod.
     pub(super) skipped_reviews: bool,
     /// Whether the node controllers have anything to do.
@@ -80,6 +82,7 @@ impl<'a> Simulation<'a> {
             tally: Tally::default(),
             for_agents: BTreeSet::new(),
             obstacles: BTreeMap::new(),
+            without_image: BTreeSet::new(),
             skipped_reviews: false,
             affects_nodes: !scenario.without_nodes.is_empty(),
             leases: LeaseGrantor::default(),

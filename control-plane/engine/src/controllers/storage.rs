@@ -12,3 +12,4 @@ pub(crate) mod tests;
 pub mod trash;
 pub(crate) mod volume;
 pub(crate) mod volume_claim;
+pub mod writers;

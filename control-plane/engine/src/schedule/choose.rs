@@ -135,8 +135,8 @@ impl<'a> Choice<'a> {
     fn score(&self, cluster: &Cluster, slot: Slot) -> Score {
         let (node, siblings) = (cluster.node(slot), self.siblings[slot.0]);
         let mut score = Score::of(node, self.filter.demand, siblings);
-        if self.filter.last_node.is_some_and(|last| last != slot) {
-            score = score.moving_ports();
+        if self.filter.last_node.or(self.filter.volumes.primary).is_some_and(|last| last != slot) {
+            score = score.moving();
         }
         self.local().fold(score, |score, tally| score.with(tally, slot))
     }

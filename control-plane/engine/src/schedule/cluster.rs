@@ -13,6 +13,7 @@ use super::placeholder::Requests;
 use super::queue::Queue;
 use super::reservation::Gangs;
 use super::stopping::Stopping;
+use crate::policy::release::hold_of;
 use crate::{Change, State};
 
 /// A group of pods with the same labels and scheduling requirements.
@@ -77,7 +78,10 @@ impl Cluster {
     /// Updates the view with a change. The changes of each kind must arrive in order, starting from the state that the
     /// view was built from.
     pub fn observe(&mut self, change: &Change) {
-        self.update(change.key(), change.now.as_ref(), change.revision);
+        // Leases change all the time, and only the end of a hold lets a pod in.
+        if change.key().kind != Kind::Lease || change.was.as_ref().and_then(hold_of).is_some() {
+            self.update(change.key(), change.now.as_ref(), change.revision);
+        }
     }
 
     /// When [`Self::schedule`] must be called again, even if nothing changes.

@@ -89,6 +89,7 @@ pub(super) struct Demand {
     pub(super) tolerations: Vec<Toleration>,
     pub(super) terms: Terms,
     pub(super) claims: Vec<Claim>,
+    pub(super) host_paths: Vec<String>,
     /// The pod's PodGroup.
     pub(super) group: Option<Key>,
 }
@@ -166,6 +167,11 @@ impl Demand {
             tolerations: tolerations.map(|toleration| Toleration::read(toleration)).collect(),
             terms: Terms::read(pod, spec),
             claims: Claim::all(pod, spec),
+            host_paths: spec
+                .volumes()
+                .iter()
+                .filter_map(|volume| volume.host_path().path_opt().map(str::to_owned))
+                .collect(),
             group: group.map(|name| Key::new(Kind::PodGroup, &pod.key().namespace, name)),
         }
     }

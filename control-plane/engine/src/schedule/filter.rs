@@ -74,7 +74,7 @@ impl<'a> Filter<'a> {
         let mut filter = Self {
             state: snapshot.state,
             demand,
-            volumes: Volumes::read(cluster, snapshot, &demand.claims)?,
+            volumes: Volumes::read(cluster, snapshot, demand)?,
             ports: (!demand.ports.is_empty()).then(|| snapshot.ports()),
             tallies: Tally::all(cluster, snapshot, demand, when),
             last_node: last_node.and_then(|name| cluster.find(&name)),

@@ -12,7 +12,7 @@ use super::topology::Tally;
 /// number of pods of the same controller, and resource usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
-    moves_ports: bool,
+    moves: bool,
     preference: Reverse<i64>,
     soft_taints: usize,
     crowding: i64,
@@ -30,7 +30,7 @@ impl Score {
         // Memory is counted in MiB here, so that scaling it does not overflow.
         let memory = share(used.weight_bytes >> 20, all.memory_bytes >> 20);
         Self {
-            moves_ports: false,
+            moves: false,
             preference: Reverse(demand.affinity.preference(&node.name, &node.labels)),
             soft_taints: demand.soft_taint_count(&node.taints),
             siblings,
@@ -40,9 +40,9 @@ impl Score {
         }
     }
 
-    /// Ranks a node behind the one where clients know the pod's published ports.
-    pub(super) const fn moving_ports(mut self) -> Self {
-        self.moves_ports = true;
+    /// Ranks a node behind the one where clients know the pod's published ports, or that serves its replicated volume.
+    pub(super) const fn moving(mut self) -> Self {
+        self.moves = true;
         self
     }
 

@@ -8,14 +8,15 @@ use skiff_objects::{
 };
 
 use super::cluster::Cluster;
+use super::demand::Demand;
 use super::filter::Snapshot;
 use super::node::{Node, Slot};
 use super::verdict::Unfit;
 use crate::State;
 use crate::policy::backup::points;
 use crate::policy::node_affinity::Affinity;
-use crate::policy::replicated;
 use crate::policy::volume::SELECTED_NODE;
+use crate::policy::{release, replicated};
 
 /// The provisioner of StorageClasses whose volumes are created manually.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -57,6 +58,17 @@ impl Claim {
     }
 }
 
+/// Whether a command keeps pods away from some of this data.
+fn is_held(state: &State, demand: &Demand) -> bool {
+    if demand.claims.is_empty() && demand.host_paths.is_empty() {
+        return false;
+    }
+    release::holds(state, &demand.id.namespace).any(|hold| {
+        demand.claims.iter().any(|claim| hold.claims.contains(&*claim.key.name))
+            || demand.host_paths.iter().any(|path| hold.has_path(path))
+    })
+}
+
 /// The conditions that a pod's claims put on its node.
 #[derive(Default)]
 pub(super) struct Volumes {
@@ -72,6 +84,8 @@ pub(super) struct Volumes {
     for_one_pod: Vec<Key>,
     /// For each replicated volume, the nodes that can serve it.
     copies: Vec<Vec<Slot>>,
+    /// The node that serves the first of them now. It has run the pod's image, and needs no handover.
+    pub(super) primary: Option<Slot>,
     /// Whether a replicated volume will be provisioned on the pod's node.
     needs_replication: bool,
 }
@@ -84,10 +98,13 @@ impl Volumes {
     pub(super) fn read(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'_>,
-        claims: &[Claim],
+        demand: &Demand,
     ) -> Result<Self, String> {
+        if is_held(snapshot.state, demand) {
+            return Err("the pod waits while a command copies its data".into());
+        }
         let mut volumes = Self::default();
-        for claim in claims {
+        for claim in &demand.claims {
             volumes
                 .add(cluster, snapshot.state, claim)
                 .map_err(|why| format!("persistentvolumeclaim {:?} {why}", claim.key.name))?;
@@ -140,6 +157,7 @@ impl Volumes {
         }
         // The primary of a new volume is not in sync yet.
         let nodes = record.healthy().chain([record.placement.primary.as_str()]);
+        self.primary = self.primary.or_else(|| cluster.find(&record.placement.primary));
         self.copies.push(nodes.filter_map(|node| cluster.find(node)).collect());
         Ok(())
     }

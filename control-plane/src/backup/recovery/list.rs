@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
 use skiff_engine::State;
-use skiff_engine::controllers::storage::{holds, trash};
+use skiff_engine::controllers::storage::{copies, holds, trash};
 use skiff_engine::policy::replicated;
 use skiff_store::checkpoint::Mark;
 use skiff_store::snapshot::StateAt;
@@ -44,6 +44,7 @@ pub(super) fn advance_revision(
     let state = State::restore(Revision(revision), objects);
     let held = trash::restored(&state)
         .chain(holds::restored(&state))
+        .chain(copies::staging::restored(&state))
         .map(|object| object.with_revision(Revision(revision)));
     let state = State::restore(Revision(revision), state.objects().cloned().chain(held));
     let mark = Mark { revision, ..at.mark };

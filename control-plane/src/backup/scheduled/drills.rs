@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use skiff_engine::State;
-use skiff_operations::data::drill::{Runner, run};
 use tokio::time::timeout;
 
 use super::policy::drill::{self, DrillFailure, Outcome, Settings};
@@ -43,8 +42,7 @@ impl Backups {
     }
 
     async fn run_drill(&self, namespace: &str, settings: &Settings) -> io::Result<Outcome> {
-        let session = self.session()?;
-        let running = Box::pin(run(&session, namespace, settings.clone(), Runner::Leader));
-        timeout(drill::RUN_MAX, running).await?.map_err(io::Error::other)
+        let running = self.clones()?.drill(self.client()?, namespace, settings.clone());
+        timeout(drill::RUN_MAX, running).await?
     }
 }

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use skiff_api::{Key, Kind, Object, volume};
 use skiff_backup::claim;
+use skiff_backup::space::{NoRoom, Summary};
+use skiff_backup::wire::Commit;
+use skiff_engine::controllers::storage::copies::staging::Goal;
 use skiff_engine::controllers::storage::copies::{self, exchange};
 use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::policy::volume::{bound_volume, find_node};
 use skiff_engine::{State, Write};
-use skiff_operations::Error;
-use skiff_operations::data::{DataFailure, space};
+use skiff_records::lease::LeaseId;
+use skiff_records::request::Request;
 
 use super::policy::catalog::Coverage;
 use super::policy::release_points::{
@@ -21,9 +24,10 @@ use super::policy::release_points::{
 use super::policy::{clones, contents};
 use super::volume::OnLeader;
 use super::{Access, Backups, UNRECORDED_DELAY, run, when_unlocked};
+use crate::api::exchange::{Caller, stage};
 use crate::http::progress::Progress;
 use crate::nodes::repository::{NewSnapshot, Repository};
-use crate::nodes::volumes::{self, update};
+use crate::nodes::volumes::update;
 use crate::util::{now, stamper};
 
 /// The longest pause of the containers that write to a `local` claim, unless the user chooses another.
@@ -37,6 +41,8 @@ pub(super) struct Project {
     pub namespace: String,
     pub name: String,
     pub progress: Progress,
+    pub lease: Option<LeaseId>,
+    pub caller: Caller,
 }
 
 /// A claim that gets into a point.
@@ -199,10 +205,11 @@ impl Project {
         needed: BTreeMap<String, u64>,
         purpose: &'static str,
     ) -> io::Result<()> {
-        let session = self.backups.session()?;
+        let client = self.backups.client()?;
         for (node, bytes) in needed {
-            match space::check(&session.client, &node, bytes, purpose).await {
-                Err(error @ Error::Data(DataFailure::NoSpace { .. })) => {
+            let summary = client.json::<Summary>(skiff_client::Request::get(Summary::path(&node)));
+            match summary.await.map_err(io::Error::other)?.check(&node, bytes, purpose) {
+                Err(error @ NoRoom::Short { .. }) => {
                     return Err(io::Error::new(io::ErrorKind::StorageFull, error));
                 }
                 checked => checked.map_err(io::Error::other)?,
@@ -364,7 +371,7 @@ impl Project {
     ) -> io::Result<()> {
         let transfer = &self.backups.transfer;
         let claim = &self.claim_key(name);
-        let held = volumes::exchange::stage(&transfer.store, claim, None).await?;
+        let held = stage(&transfer.store, claim, None, Goal::Restore).await?;
         let note = |is_filled| {
             let held = &held;
             move |points: &mut Points| {
@@ -384,12 +391,14 @@ impl Project {
         &self,
         release: ReleaseId,
         by: ReleaseId,
+        writes: Vec<Request>,
     ) -> io::Result<exchange::Replaced> {
         let points = self.read(&self.state())?;
         let mut exchange = exchange::Exchange {
             namespace: self.namespace.clone(),
             copies: BTreeMap::new(),
-            project: Some(self.name.clone()),
+            pods: exchange::Pods::Project(self.name.clone()),
+            hold: None,
         };
         for (name, source) in self.point(&points, release)?.claims {
             let held = match (source, points.staged.get(&name)) {
@@ -419,7 +428,10 @@ impl Project {
             });
             Ok(points.save(state, &mut stamper()))
         };
-        volumes::exchange::switch(&self.backups.transfer.store, &exchange, record).await
+        let leases = self.lease.iter().cloned().collect();
+        let commit = Commit { exchanges: vec![exchange.clone()], writes, leases };
+        let replaced = Box::pin(self.caller.commit(&commit, record)).await;
+        Ok(replaced.map_err(|status| io::Error::other(status.message))?.pop().unwrap_or_default())
     }
 
     /// Where the present data of the claims is after an exchange.

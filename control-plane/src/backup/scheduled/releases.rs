@@ -7,29 +7,29 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use axum::Extension;
-use axum::extract::{RawQuery, State as Shared};
+use axum::extract::State as Shared;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use http::request::Parts;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_backup::wire::{Rehearsal, ReleaseData};
-use skiff_engine::policy::release::{LEASE_PARAMETER, holds_lease, is_project_name};
+use skiff_engine::policy::release::{is_project_name, lease_of};
 use skiff_engine::rbac::Action;
-use skiff_operations::data::restore::clone::{self, Purpose};
+use skiff_records::lease::{LEASE_PARAMETER, LeaseId};
 use tokio::sync::OwnedMutexGuard;
 
 use super::points::Project;
 use super::{Backups, policy};
+use crate::api::Api;
+use crate::api::exchange::Caller;
 use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{bad_request, refuse};
 use crate::http::{progress::Progress, query::Query};
 use crate::identity::auth::{Identity, demand};
 use crate::nodes::volumes::with_progress;
 use crate::util::lock;
-
-/// When the clone of a rehearsal is deleted, if its command never ends it.
-const REHEARSAL_LIFE: Duration = Duration::from_secs(6 * 3600);
 
 /// Lets one step at a time work for each namespace.
 #[derive(Default)]
@@ -51,10 +51,11 @@ impl Turns {
 pub(super) async fn serve(
     Shared(backups): Shared<Backups>,
     Extension(who): Extension<Identity>,
-    RawQuery(query): RawQuery,
+    Extension(api): Extension<Arc<Api>>,
+    request: Parts,
     body: Bytes,
 ) -> Result<Response, ErrorResponse> {
-    let query = Query::parse(query.as_deref())?;
+    let query = Query::parse(request.uri.query())?;
     let [namespace, name] = ["namespace", "project"].map(|key| query.get(key).unwrap_or_default());
     let store = &backups.transfer.store;
     for verb in ["create", "delete"] {
@@ -67,8 +68,8 @@ pub(super) async fn serve(
         return Err(bad_request("the project's name is invalid").into());
     }
     let step: ReleaseData = read(&body)?;
-    let lease = query.get(LEASE_PARAMETER);
-    if lease.is_some_and(|lease| !holds_lease(&store.state(), namespace, lease)) {
+    let lease = query.get(LEASE_PARAMETER).map(|lease| LeaseId::from_parameter(namespace, lease));
+    if lease.as_ref().is_some_and(|lease| lease_of(&store.state(), lease).is_none()) {
         return Err(refuse(Reason::Expired, "another command has taken over the project").into());
     }
     let progress = Progress::new();
@@ -77,6 +78,8 @@ pub(super) async fn serve(
         namespace: namespace.to_owned(),
         name: name.to_owned(),
         progress: progress.clone(),
+        lease,
+        caller: Caller { api, who, request },
     };
     let work = async move {
         let result = Box::pin(project.perform(step)).await;
@@ -93,7 +96,6 @@ impl Project {
         } else {
             Some(self.backups.turns.take(&self.namespace).await)
         };
-        let clone = clone::Request::temporary("rehearsal", &self.namespace, REHEARSAL_LIFE);
         Ok(match step {
             ReleaseData::List => json!(self.read(&self.state())?.items),
             ReleaseData::Take { before, claims, pause_max_millis } => {
@@ -102,18 +104,22 @@ impl Project {
                 )
             }
             ReleaseData::Stage(point) => self.stage(point).await?.into(),
-            ReleaseData::Switch { point, by } => json!(self.switch(point, by).await?),
+            ReleaseData::Switch { point, by, writes } => {
+                json!(self.switch(point, by, writes).await?)
+            }
             ReleaseData::Purge => self.purge().await?.into(),
-            ReleaseData::BeginRehearsal => json!(self.begin_rehearsal(clone).await?),
+            ReleaseData::BeginRehearsal => json!(self.begin_rehearsal().await?),
             ReleaseData::EndRehearsal => {
-                let session = self.backups.session()?;
-                clone.remove(&session).await.map_err(io::Error::other)?;
+                self.backups
+                    .clones()?
+                    .end_rehearsal(self.backups.client()?, &self.namespace)
+                    .await?;
                 Value::Null
             }
         })
     }
 
-    async fn begin_rehearsal(&self, clone: clone::Request) -> io::Result<Rehearsal> {
+    async fn begin_rehearsal(&self) -> io::Result<Rehearsal> {
         // Otherwise a user could fill the cluster with the clones of clones.
         let state = self.state();
         let own = state.get(&Key::cluster(Kind::Namespace, &self.namespace));
@@ -122,12 +128,6 @@ impl Project {
         }) {
             return Err(io::Error::other("the namespace is itself a temporary clone"));
         }
-        let session = self.backups.session()?;
-        let created = Box::pin(clone.create(&session, Purpose::Rehearsal)).await;
-        let report = created.map_err(io::Error::other)?;
-        match report.errors.into_iter().next() {
-            Some(error) => Err(io::Error::other(error)),
-            None => Ok(Rehearsal { namespace: clone.new, claims: report.claims.len() }),
-        }
+        self.backups.clones()?.begin_rehearsal(self.backups.client()?, &self.namespace).await
     }
 }

@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::State as Shared;
 use axum::response::Response;
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use skiff_objects::{ConfigMap, Parse as _};
 
 use super::policy::{self, Stored, catalog::Backup};
 use super::{Backups, OBJECTS_FILE, cluster_name, list, when_unlocked};
+use crate::api::Api;
 use crate::http::failure::{ErrorResponse, read};
 use crate::http::progress::Progress;
 use crate::http::response::{bad_request, ok, unavailable};
@@ -24,13 +25,13 @@ use crate::nodes::volumes::{update, with_progress};
 use crate::util::{lock, now, stamper};
 
 impl Backups {
-    pub(crate) fn router(&self) -> Router {
+    pub(crate) fn router(&self, api: Arc<Api>) -> Router {
         Router::new()
             .route(protocol::BACKUP_SCHEDULES, get(schedules))
             .route(protocol::BACKUP_NOW, post(request_run))
             .route(protocol::BACKUP_REPOSITORY, post(call))
             .route(protocol::BACKUP_LIVE, get(super::live::describe))
-            .route(protocol::RELEASE_DATA, post(super::releases::serve))
+            .route(protocol::RELEASE_DATA, post(super::releases::serve).layer(Extension(api)))
             .with_state(self.clone())
     }
 

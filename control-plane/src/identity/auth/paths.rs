@@ -133,6 +133,7 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("POST", protocol::VOLUME_EXCHANGE, Admins),
     ("POST", protocol::RELEASE_DATA, Users),
     ("POST", protocol::VOLUME_DATA, Admins),
+    ("GET", protocol::VOLUME_PACKER, Admins),
     ("GET", protocol::IMAGES_NEEDED, Nodes),
     ("GET", protocol::NETWORK_GATEWAY, Servers),
     ("GET", protocol::NETWORK_ROUTES, Users),

@@ -83,6 +83,12 @@ pub(crate) struct Transfer {
 impl Transfer {
     /// Opens the archive at a location.
     pub(crate) async fn read(&self, location: &str, progress: &Progress) -> io::Result<Archive> {
+        if let Some((node, path)) = directory_at(location) {
+            let path = stream::iter([Ok(Bytes::from(format!("/{path}")))]);
+            let answer =
+                timeout(STALL, self.nodes.post(node, "/volumes/export-directory", path)).await?;
+            return Ok(archive(accepted(node, answer).await?));
+        }
         let Some(name) = location.strip_prefix("pv/") else {
             return Ok(self.object(location, progress)?.get().await?.0);
         };
@@ -132,6 +138,9 @@ impl Transfer {
         location: &str,
         progress: &Progress,
     ) -> io::Result<SizedArchive> {
+        if directory_at(location).is_some() {
+            return Ok(SizedArchive { archive: self.read(location, progress).await?, size: None });
+        }
         let Some(name) = location.strip_prefix("pv/") else {
             let (archive, size) = self.object(location, progress)?.get().await?;
             return Ok(SizedArchive { archive, size });
@@ -244,6 +253,11 @@ impl Transfer {
         })?;
         Ok((volume, data))
     }
+}
+
+/// The node and the path of the location `node/NAME/PATH`.
+fn directory_at(location: &str) -> Option<(&str, &str)> {
+    location.strip_prefix("node/")?.split_once('/')
 }
 
 /// Fails with [`Discarded`] if the archive that has just been read has a warning, and the object holds a sound backup.

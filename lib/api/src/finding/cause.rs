@@ -331,8 +331,7 @@ pub enum Cause {
     /// No scrub of a replicated volume has finished for two days more than its interval and the time of a rebuild.
     /// Severity: warning.
     ScrubOverdue,
-    /// A [restore](backup.md) has stopped after it copied the data, and before it switched the claims. The backup's
-    /// code may run on the present data until you repeat it. Severity: warning.
+    /// Not reported any more: a [restore](backup.md#restore) changes code and data in one write.
     RestoreUnfinished,
     /// A stored [annotation](annotations.md) has an invalid value, and so has no effect. Severity: warning.
     InvalidSetting,

@@ -112,8 +112,9 @@ impl Reader {
         self.visit(&Entry::root(&self.dir)?, Pass::Only, to)
     }
 
-    /// Sends the volume's chunks while it is in use.
-    pub fn prepare(&mut self, to: &mut dyn Write) -> io::Result<()> {
+    /// Sends the volume's chunks while it is in use. Returns how long its last pass took.
+    pub fn prepare(&mut self, to: &mut dyn Write) -> io::Result<Duration> {
+        let mut took = Duration::ZERO;
         for _ in 0..2 {
             let (root, started) = (Entry::root(&self.dir)?, Instant::now());
             let mut stable_before = i64::MIN;
@@ -124,11 +125,17 @@ impl Reader {
             }
             self.visit(&root, Pass::Prepare { stable_before }, to)?;
             to.flush()?;
-            if started.elapsed() < CATCH_UP_AFTER {
+            took = started.elapsed();
+            if took < CATCH_UP_AFTER {
                 break;
             }
         }
-        Ok(())
+        Ok(took)
+    }
+
+    /// Does the work of [`Self::capture`] while the writers run, and keeps nothing. It fails with `TimedOut` where that would.
+    pub fn rehearse(&mut self, deadline: Instant) -> io::Result<()> {
+        self.visit(&Entry::root(&self.dir)?, Pass::Paused { deadline }, &mut io::sink())
     }
 
     /// Records the volume while its writers are paused. Fails with `TimedOut` at the deadline. After a failure, the

@@ -1,30 +1,67 @@
-//! Restores claims while their pods run: checks who uses them and whether the copies fit, and switches all at once.
+//! Restores what a namespace has already: checks who uses its claims and whether the copies fit, and defers each change of its
+//! data and its workloads to one exchange.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skiff_api::volume::health::awaits_restore;
 use skiff_api::{Key, Kind, json, volume};
+use skiff_backup::space::Summary;
 use skiff_client::ListOptions;
-use skiff_engine::controllers::storage::copies::exchange::Exchange;
-use skiff_engine::policy::backup::release_points::CopyContents;
 use skiff_objects::Pod;
+use skiff_records::request::Request;
 
-use super::plan::{Plan, label};
-use super::{Filled, Nodes, Restore, Scope};
+use super::fill::Filling;
+use super::plan::{Item, Plan, Stage, label};
+use super::{Nodes, Restore, Scope};
 use crate::Error;
-use crate::data::{Claim, DataFailure, Session, space};
+use crate::data::replace::{Pods, Replacement, lasting_workloads};
+use crate::data::{Claim, DataFailure, Session};
+use crate::objects::delete;
 
-/// A filled copy that waits for the exchange.
-pub(super) struct Staged {
-    pub claim: Key,
-    pub held: CopyContents,
-    pub filled: Filled,
+/// What waits for the exchange.
+#[derive(Default)]
+pub(super) struct Deferred {
+    /// The namespaces in which data or a project is replaced. Any other has nothing to mix with the backup.
+    pub namespaces: BTreeSet<String>,
+    pub claims: Vec<Filling>,
+    pub writes: Vec<(Key, Request)>,
+    /// The objects that are written after it.
+    pub later: BTreeSet<Key>,
+}
+
+/// When an object is written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum When {
+    Now,
+    InExchange,
+    AfterExchange,
+}
+
+impl Deferred {
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.namespaces.contains(&*key.namespace)
+    }
+
+    pub(super) fn when(&self, item: &Item<'_>, exists: bool) -> When {
+        match (item.stage, item.key.kind) {
+            _ if !self.has(&item.key) => When::Now,
+            (Stage::Namespace | Stage::Cluster | Stage::Claim | Stage::Admission, _) => When::Now,
+            // These have no effect until a workload refers to them.
+            (Stage::Custom, _) | (_, Kind::ConfigMap | Kind::Secret) if !exists => When::Now,
+            // A pod's predecessor must be gone, and a custom resource's update needs its latest revision.
+            (Stage::Custom, _) | (_, Kind::Pod) => When::AfterExchange,
+            (Stage::Configuration | Stage::Workload, _) => When::InExchange,
+        }
+    }
 }
 
 /// Refuses if a pod may still write to a claim. With `restarts_pods`, only one that nothing would start again counts:
 /// it has no controller, and is not among the `planned` objects.
-pub(in crate::data) async fn check_users(
+///
+/// # Errors
+/// With the pod's name.
+pub async fn check_users(
     session: &Session,
     claim: &Key,
     restarts_pods: bool,
@@ -58,8 +95,8 @@ pub(in crate::data) async fn check_users(
 }
 
 impl Restore<'_> {
-    /// Whether the claims get their data in one exchange, and not one after another.
-    pub(super) fn exchanges(&self) -> bool {
+    /// Whether pods go on writing to the disks while the data is copied.
+    pub(super) fn copies_beside_pods(&self) -> bool {
         self.args.restarts_pods && self.replaces_data()
             || matches!(self.scope, Scope::Project { .. })
     }
@@ -83,52 +120,54 @@ impl Restore<'_> {
             let temporary = sizes.iter().copied().max();
             sizes.extend(temporary.filter(|_| self.repository.is_none()));
             let needed = sizes.into_iter().fold(0, u64::saturating_add);
-            space::check(self.client, &node, needed, purpose).await?;
+            let disk: Summary =
+                self.client.json(skiff_client::Request::get(Summary::path(&node))).await?;
+            disk.check(&node, needed, purpose).map_err(DataFailure::NoRoom)?;
         }
         Ok(())
     }
 
-    /// Notes the claims that an interrupted attempt has switched, and deletes its other copies.
-    pub(super) async fn settle_staged(&mut self) -> Result<(), Error> {
-        for (claim, volume) in std::mem::take(&mut self.record.staged) {
-            if self.discard(&volume).await? {
-                self.record.filled.insert(claim);
-            }
+    /// Says that what waits for the exchange has not happened.
+    pub(super) fn abandon(&mut self, deferred: &[(Key, Request)]) {
+        for (key, _) in deferred {
+            self.report.created.remove(&label(key));
+            self.report.replaced.remove(&label(key));
         }
-        Ok(())
-    }
-
-    /// Gives up the exchange, so that all claims keep their data.
-    pub(super) async fn abandon_staged(&mut self) -> Result<(), Error> {
-        self.staged.clear();
-        self.settle_staged().await?;
         let unchanged = "no claim's data was replaced, and no workload was changed";
         self.report.warnings.push(unchanged.to_owned());
-        self.save().await
     }
 
-    /// Switches the claims of each namespace together, and waits until their former pods are gone.
-    pub(super) async fn switch_staged(&mut self) -> Result<(), Error> {
-        let staged = std::mem::take(&mut self.staged);
-        let namespaces: BTreeSet<_> =
-            staged.iter().map(|staged| staged.claim.namespace.clone()).collect();
-        let mut all = Vec::new();
-        for namespace in namespaces {
-            let mut exchange = Exchange { namespace: namespace.to_string(), ..Exchange::default() };
-            if let Scope::Project { name, .. } = self.scope {
-                exchange.project = Some(name.clone());
-            }
-            for staged in staged.iter().filter(|staged| staged.claim.namespace == namespace) {
-                exchange.copies.insert(staged.claim.name.to_string(), staged.held.clone());
-            }
-            all.push((namespace, self.session.exchange(exchange).await?));
+    /// Copies the data, makes the exchange, and waits until the former pods are gone.
+    pub(super) async fn exchange(
+        &mut self,
+        claims: Vec<Filling>,
+        deferred: &[(Key, Request)],
+    ) -> Result<(), Error> {
+        let mut writes: Vec<_> = deferred.iter().map(|(_, request)| request.clone()).collect();
+        // The restore is over with this write, so the same command is a new restore afterwards.
+        if self.report.errors.is_empty() {
+            writes.push(delete::request(&self.record_key));
         }
-        self.report.claims.extend(staged.into_iter().map(|staged| staged.filled));
-        self.settle_staged().await?;
-        self.save().await?;
-        for (namespace, replaced) in all {
-            let waiting = self.session.until_replaced(&namespace, &replaced, self.args.timeout);
-            self.report.awaited.extend(waiting.await?);
+        let pods = match self.scope {
+            Scope::Project { name, .. } => Pods::Project(name.clone()),
+            _ if self.args.restarts_pods => Pods::Users,
+            Scope::All | Scope::Namespace { .. } | Scope::Claim { .. } => Pods::Refuse,
+        };
+        let waits = pods != Pods::Refuse;
+        let leases = self.args.leases.clone();
+        let replacement = Replacement { pods, writes, leases, ..Replacement::default() };
+        let all_replaced = self.replace(claims, replacement).await.inspect_err(|error| {
+            // Without a response, the exchange may have been made.
+            if !matches!(error, Error::Request(error) if error.status().is_none()) {
+                self.abandon(deferred);
+            }
+        })?;
+        if !waits {
+            return Ok(());
+        }
+        for replaced in &all_replaced {
+            self.session.until_gone(replaced, self.args.timeout).await?;
+            self.report.awaited.extend(lasting_workloads(replaced));
         }
         Ok(())
     }

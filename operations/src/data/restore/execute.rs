@@ -7,9 +7,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use skiff_api::json::{self, annotation};
 use skiff_api::{Key, Kind, Reason, Subresource};
+use skiff_client::request::{collection_path, object_path};
 use skiff_client::{Patch, WriteOptions};
 use skiff_objects::{AnyObject as _, Endpoints, PersistentVolumeClaim, RoleBinding, Service};
+use skiff_records::request::Request;
 
+use super::exchange::When;
 use super::plan::{self, Item, Stage, label};
 use super::{Restore, fill, host_names, rewrite, rights};
 use crate::Error;
@@ -29,14 +32,6 @@ struct Written {
     blockers: BTreeSet<Key>,
 }
 
-/// Objects that are written in the same rounds.
-struct Group<'i, 'p> {
-    items: Vec<&'i Item<'p>>,
-    /// Whether a failure ends the restore.
-    is_data: bool,
-    is_last: bool,
-}
-
 fn uid(object: &Value) -> &str {
     object.metadata().uid()
 }
@@ -44,66 +39,62 @@ fn uid(object: &Value) -> &str {
 impl Restore<'_> {
     pub(super) async fn execute(&mut self, all: &[Item<'_>]) -> Result<(), Error> {
         let mut written = Written::default();
-        for group in self.groups(all) {
-            if group.is_last {
-                Box::pin(self.exchange(all, &mut written)).await?;
+        let (last, first) = all.iter().partition(|item| item.stage == Stage::Admission);
+        let failed = self.write_all(first, &mut written).await?;
+        let deferred = std::mem::take(&mut self.deferred);
+        let is_needed = |item: &&Item<'_>| {
+            deferred.has(&item.key) && matches!(item.stage, Stage::Claim | Stage::Workload)
+        };
+        if failed.iter().any(is_needed) {
+            self.abandon(&deferred.writes);
+            return Ok(());
+        }
+        if !deferred.namespaces.is_empty() && !self.args.dry_run {
+            Box::pin(self.exchange(deferred.claims, &deferred.writes)).await?;
+        }
+        let mut later = Vec::new();
+        for item in all {
+            let is_deferred = deferred.writes.iter().any(|(key, _)| *key == item.key);
+            if is_deferred && let Some(live) = self.client.get_opt(&item.key).await? {
+                self.note_written(item, &live, &mut written);
+            } else if deferred.later.contains(&item.key) {
+                later.push(item);
             }
-            self.write_all(group.items, &mut written).await?;
-            if group.is_data && !self.report.errors.is_empty() {
-                return self.abandon_staged().await;
-            }
-            let planned = all.iter().map(|item| uid(item.original));
-            let absent: BTreeSet<&str> =
-                planned.filter(|old| !written.uids.contains_key(*old)).collect();
-            for item in all {
-                let mut owners = item.original.metadata().owner_references().iter();
-                if !owners.any(|owner| absent.contains(owner.uid()))
-                    && written.unfinished.remove(&item.key)
-                    && let Err(error) = self.complete(item, &written.uids).await
-                {
-                    self.report.errors.push(format!("{}: {error}", label(&item.key)));
-                }
-            }
+        }
+        let pods = later.iter().filter(|item| item.key.kind == Kind::Pod);
+        if self.copies_beside_pods() && !self.args.dry_run {
+            self.report.awaited.extend(pods.map(|item| item.key.clone()));
+        }
+        for items in [later, last] {
+            self.write_all(items, &mut written).await?;
+            self.complete_all(all, &mut written).await;
         }
         Ok(())
     }
 
-    /// Before an exchange, no running workload changes unless all data has been copied.
-    fn groups<'i, 'p>(&self, all: &'i [Item<'p>]) -> [Group<'i, 'p>; 3] {
-        let place = |item: &Item<'_>| {
-            let is_data = item.stage <= Stage::Claim && self.exchanges();
-            if item.stage == Stage::Admission { 2 } else { u8::from(!is_data) }
-        };
-        [0, 1, 2].map(|index| Group {
-            items: all.iter().filter(|item| place(item) == index).collect(),
-            is_data: index == 0 && self.exchanges(),
-            is_last: index == 2,
-        })
-    }
-
-    /// Exchanges the staged data, and creates the pods again that have no controller.
-    async fn exchange(&mut self, all: &[Item<'_>], written: &mut Written) -> Result<(), Error> {
-        if self.staged.is_empty() {
-            return Ok(());
-        }
-        self.switch_staged().await?;
-        let mut pods = Vec::new();
-        for item in all.iter().filter(|item| item.key.kind == Kind::Pod) {
-            if self.client.get_opt::<Value>(&item.key).await?.is_none() {
-                self.report.kept.remove(&label(&item.key));
-                self.report.awaited.insert(item.key.clone());
-                pods.push(item);
+    /// Completes the created objects whose owners have been written.
+    async fn complete_all(&mut self, all: &[Item<'_>], written: &mut Written) {
+        let planned = all.iter().map(|item| uid(item.original));
+        let absent: BTreeSet<&str> =
+            planned.filter(|old| !written.uids.contains_key(*old)).collect();
+        for item in all {
+            let mut owners = item.original.metadata().owner_references().iter();
+            if !owners.any(|owner| absent.contains(owner.uid()))
+                && written.unfinished.remove(&item.key)
+                && let Err(error) = self.complete(item, &written.uids).await
+            {
+                self.report.errors.push(format!("{}: {error}", label(&item.key)));
             }
         }
-        self.write_all(pods, written).await
     }
 
-    /// Writes objects in rounds, for as long as a later round may succeed: a webhook's pod may be among them.
-    async fn write_all(
+    /// Writes objects in rounds, for as long as a later round may succeed: a webhook's pod may be among them. Returns those
+    /// that have failed.
+    async fn write_all<'i, 'p>(
         &mut self,
-        mut pending: Vec<&Item<'_>>,
+        mut pending: Vec<&'i Item<'p>>,
         written: &mut Written,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<&'i Item<'p>>, Error> {
         let mut waiting_since = None;
         loop {
             let (before, mut errors, mut awaited) = (pending.len(), Vec::new(), None);
@@ -139,7 +130,7 @@ impl Restore<'_> {
                 || waiting_since.get_or_insert_with(Instant::now).elapsed() >= self.args.timeout
             {
                 self.report.errors.extend(errors);
-                return Ok(());
+                return Ok(pending);
             }
             tokio::time::sleep(RETRY).await;
         }
@@ -156,37 +147,57 @@ impl Restore<'_> {
         if matches!(key.kind, Kind::PersistentVolumeClaim | Kind::NetworkPolicy) {
             written.blockers.insert(key.clone());
         }
-        let live = match self.client.get_opt(key).await? {
-            Some(live) => self.update(item, live).await?,
-            None => self.create(item).await?,
+        let stored = self.client.get_opt(key).await?;
+        let live = match (self.deferred.when(item, stored.is_some()), stored) {
+            (When::AfterExchange, _) => {
+                self.deferred.later.insert(key.clone());
+                return Ok(());
+            }
+            (when, Some(live)) => self.update(item, live, when).await?,
+            (when, None) => self.create(item, when).await?,
         };
+        self.note_written(item, &live, written);
         let live = PersistentVolumeClaim::of(&live);
-        written.uids.insert(uid(item.original).to_owned(), uid(live).to_owned());
-        if !self.args.dry_run && !annotation(live, rewrite::UNFINISHED).is_empty() {
-            written.unfinished.insert(key.clone());
-        }
         let filled = Box::pin(self.fill(item, live)).await;
         if filled.is_ok() || fill::awaits_data(live) {
             written.blockers.remove(key);
+        }
+        if self.deferred.has(key) {
+            return filled;
         }
         self.report.errors.extend(filled.err().map(|error| format!("{}: {error}", label(key))));
         Ok(())
     }
 
-    async fn create(&mut self, item: &Item<'_>) -> Result<Value, Error> {
+    fn note_written(&self, item: &Item<'_>, live: &Value, written: &mut Written) {
+        written.uids.insert(uid(item.original).to_owned(), uid(live).to_owned());
+        if !self.args.dry_run && !annotation(live, rewrite::UNFINISHED).is_empty() {
+            written.unfinished.insert(item.key.clone());
+        }
+    }
+
+    /// The server only checks a write that belongs to the exchange.
+    fn options(&self, when: When) -> WriteOptions {
+        let dry_run = self.args.dry_run || when == When::InExchange;
+        WriteOptions { dry_run, ..WriteOptions::default() }
+    }
+
+    async fn create(&mut self, item: &Item<'_>, when: When) -> Result<Value, Error> {
         let (key, mut object) = (&item.key, item.object.clone());
         if !self.args.dry_run {
             self.check_backends(item).await?;
-            object = loop {
-                match self
-                    .client
-                    .create(key.kind, Some(&key.namespace), &object, &WriteOptions::default())
-                    .await
-                {
+            let options = self.options(when);
+            let created = loop {
+                match self.client.create(key.kind, Some(&key.namespace), &object, &options).await {
                     Err(error) if self.reallocates(key, Service::of_mut(&mut object), &error) => {}
                     created => break created?,
                 }
             };
+            if when == When::InExchange {
+                let path = collection_path(key.kind, Some(&key.namespace));
+                self.deferred.writes.push((key.clone(), Request::new("POST", path, &object)));
+            }
+            object = created;
         }
         if let Some(name) = rewrite::schedule_name(key) {
             self.report.warnings.push(format!(
@@ -236,17 +247,17 @@ impl Restore<'_> {
         Ok(())
     }
 
-    async fn update(&mut self, item: &Item<'_>, live: Value) -> Result<Value, Error> {
+    async fn update(&mut self, item: &Item<'_>, live: Value, when: When) -> Result<Value, Error> {
         if live.metadata().has_deletion_timestamp() {
             return Err(DataFailure::StillDeleted.into());
         }
-        let overwrite = self.overwrites()
+        let overwrite = self.args.overwrites(self.scope)
             && !item.is_dependency
             && annotation(&live, rewrite::UNFINISHED).is_empty();
         let mut is_changed = false;
         let replacement = rewrite::replacement(&item.key, &item.object, &live, overwrite);
         if let Some(mut new) = replacement.or_else(|| host_names::updated(&item.object, &live)) {
-            let options = WriteOptions { dry_run: self.args.dry_run, ..WriteOptions::default() };
+            let options = self.options(when);
             let replaced: Value = loop {
                 match self.client.replace(&item.key, None, &new, &options).await {
                     Err(error)
@@ -255,6 +266,12 @@ impl Restore<'_> {
                 }
             };
             is_changed = replaced != live;
+            if is_changed && when == When::InExchange {
+                // Its status may change while the data is copied.
+                rewrite::remove(&mut new, "/metadata", &["resourceVersion"]);
+                let request = Request::new("PUT", object_path(&item.key, None), &new);
+                self.deferred.writes.push((item.key.clone(), request));
+            }
         }
         if is_changed { &mut self.report.replaced } else { &mut self.report.kept }
             .insert(label(&item.key));

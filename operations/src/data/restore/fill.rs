@@ -1,22 +1,26 @@
 //! Restores a claim's data into a new volume, and only then switches the claim to it.
 
-use http::Method;
-use serde_json::{Value, json};
-use skiff_api::json;
-use skiff_api::volume::{self, Purpose};
+use serde_json::Value;
 use skiff_api::{Key, Kind};
-use skiff_backup::claim;
 use skiff_backup::wire::Operation;
-use skiff_client::{Request, WriteOptions};
+use skiff_client::WriteOptions;
 use skiff_engine::policy::backup::contents::AWAITING_DATA;
 use skiff_objects::{AnyObject as _, PersistentVolumeClaim};
 
 use super::choose::{Scope, claim_name};
-use super::exchange::{Staged, check_users};
+use super::exchange::check_users;
 use super::plan::{Fill, Item, Plan, label, node_of};
 use super::{Filled, Restore};
 use crate::Error;
-use crate::data::{Claim, DataFailure, volume_key};
+use crate::data::replace::{Goal, NewData, Replaced, Replacement};
+use crate::data::{Claim, DataFailure};
+
+/// A claim, and its data in the backup.
+pub(super) struct Filling {
+    new: NewData,
+    snapshot: String,
+    report: Filled,
+}
 
 /// Whether no pod can start with this claim.
 pub(super) fn awaits_data(claim: &PersistentVolumeClaim) -> bool {
@@ -28,12 +32,8 @@ fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 }
 
 impl Restore<'_> {
-    pub(super) const fn overwrites(&self) -> bool {
-        self.args.overwrite || matches!(self.scope, Scope::Project { .. })
-    }
-
     pub(super) fn replaces_data(&self) -> bool {
-        self.overwrites() || (matches!(self.scope, Scope::Claim { .. }) && !self.scope.is_renamed())
+        self.args.replaces_data(self.scope)
     }
 
     fn is_filled(&self, claim: &Value) -> bool {
@@ -41,7 +41,7 @@ impl Restore<'_> {
     }
 
     /// Refuses the whole restore if a namespace or a claim cannot take it.
-    pub(super) async fn check(&self, item: &Item<'_>, plan: &Plan<'_>) -> Result<(), Error> {
+    pub(super) async fn check(&mut self, item: &Item<'_>, plan: &Plan<'_>) -> Result<(), Error> {
         let key = &item.key;
         if item.fill.is_none() && key.kind != Kind::Namespace {
             return Ok(());
@@ -70,6 +70,7 @@ impl Restore<'_> {
                 Ok(())
             };
         }
+        self.deferred.namespaces.insert(key.namespace.to_string());
         let planned: Vec<_> = plan.items.iter().map(|item| &item.key).collect();
         check_users(self.session, key, self.args.restarts_pods, &planned).await
     }
@@ -85,8 +86,7 @@ impl Restore<'_> {
         let claim = claim_name(&item.key);
         if self.is_filled(live) {
             self.report.warnings.push(format!(
-                "claim {claim} is left as it is, because an earlier attempt filled it; to fill it again, delete the {} if it remains, and repeat the restore",
-                label(&self.record_key)
+                "claim {claim} is left as it is, because an earlier attempt filled it; --overwrite fills it again"
             ));
             return Ok(());
         }
@@ -97,33 +97,22 @@ impl Restore<'_> {
             return Ok(());
         }
         let (backup, data) = fill.source.ok_or(DataFailure::NoData)?;
-        let mut filled =
+        let report =
             Filled { claim, backup: backup.to_owned(), bytes: data.bytes, previous_data: None };
-        if !self.args.dry_run {
-            let note = format!("Restoring the data of claim {}", filled.claim);
-            self.session.note(note);
-            self.discard_copy().await?;
-            let claim = Claim::at(self.session, item.key.clone()).await?;
-            let node = self.node_for(fill, &claim.volume);
-            let uid = live.metadata().uid().to_owned();
-            if self.exchanges() {
-                let held = claim.stage(node).await?;
-                self.copy(&claim, &held.volume, &data.snapshot).await?;
-                filled.previous_data = is_bound(live).then(|| held.volume.clone());
-                self.record.copy = None;
-                self.record.staged.insert(uid, held.volume.clone());
-                let claim = claim.key;
-                self.staged.push(Staged { claim, held, filled });
-                return self.save().await;
-            }
-            let copy = claim.reserve(node, Purpose::Restore).await?;
-            self.copy(&claim, &copy, &data.snapshot).await?;
-            claim.switch(&copy).await?;
-            self.record.copy = None;
-            self.record.filled.insert(uid);
-            filled.previous_data = is_bound(live).then_some(copy);
+        if self.args.dry_run {
+            self.report.claims.push(report);
+            return Ok(());
         }
-        self.report.claims.push(filled);
+        let volume = Claim::at(self.session, item.key.clone()).await?.volume;
+        let node = self.node_for(fill, &volume);
+        let new = NewData { claim: item.key.clone(), node, goal: Goal::Restore };
+        let filling = Filling { new, snapshot: data.snapshot.clone(), report };
+        if self.deferred.has(&item.key) {
+            self.deferred.claims.push(filling);
+            return Ok(());
+        }
+        self.replace(vec![filling], Replacement::default()).await?;
+        self.record.filled.insert(live.metadata().uid().to_owned());
         self.save().await
     }
 
@@ -138,52 +127,40 @@ impl Restore<'_> {
         requested.or(chosen).cloned()
     }
 
-    /// Fills a reserved PersistentVolume.
-    async fn copy(&mut self, claim: &Claim, volume: &str, snapshot: &str) -> Result<(), Error> {
-        self.record.copy = Some(volume.to_owned());
-        self.save().await?;
+    /// Carries out a replacement with these claims.
+    pub(super) async fn replace(
+        &mut self,
+        claims: Vec<Filling>,
+        mut replacement: Replacement,
+    ) -> Result<Vec<Replaced>, Error> {
+        replacement.claims = claims.iter().map(|filling| filling.new.clone()).collect();
+        let fill = |index, volume| self.copy(claims.get(index), volume);
+        let (warnings, all_replaced) =
+            Box::pin(self.session.replace_data(&replacement, fill)).await?;
+        self.report.warnings.extend(warnings.into_iter().flatten());
+        for Filling { new, mut report, .. } in claims {
+            let Key { namespace, name, .. } = new.claim;
+            let replaced = all_replaced.iter().find(|replaced| replaced.namespace == *namespace);
+            report.previous_data = replaced.and_then(|own| own.former_data.get(&*name).cloned());
+            self.report.claims.push(report);
+        }
+        Ok(all_replaced)
+    }
+
+    /// Fills a reserved PersistentVolume, and returns a warning about its data.
+    async fn copy(
+        &self,
+        filling: Option<&Filling>,
+        volume: String,
+    ) -> Result<Option<String>, Error> {
+        let Filling { snapshot, report, .. } = filling.ok_or(DataFailure::NoData)?;
+        let claim = &report.claim;
+        self.session.note(format!("Restoring the data of claim {claim}"));
         if let Some(repository) = self.repository {
-            let writing = repository.call::<()>(Operation::Fill {
-                snapshot: snapshot.to_owned(),
-                volume: volume.to_owned(),
-            });
-            return Box::pin(claim::fill(claim, volume, writing)).await;
+            let filled = repository.call(Operation::Fill { snapshot: snapshot.clone(), volume });
+            return Box::pin(filled).await.map(|()| None);
         }
-        let to = format!("pv/{volume}");
-        let writing = self.session.copy(snapshot, &to);
-        let written = Box::pin(claim::fill(claim, volume, writing)).await?;
-        let name = claim_name(&claim.key);
-        let warning = written.warning.map(|text| format!("claim {name}: {text}"));
-        self.report.warnings.extend(warning);
-        Ok(())
-    }
-
-    /// Deletes the volume that an earlier attempt reserved.
-    async fn discard_copy(&mut self) -> Result<(), Error> {
-        if let Some(name) = &self.record.copy {
-            self.discard(name).await?;
-        }
-        self.record.copy = None;
-        Ok(())
-    }
-
-    /// Deletes a reserved volume, unless a claim was switched to it. Returns whether one was.
-    pub(super) async fn discard(&self, name: &str) -> Result<bool, Error> {
-        let key: Key = volume_key(name);
-        let Some(copy) = self.client.get_opt::<Value>(&key).await? else {
-            return Ok(false);
-        };
-        if !volume::is_incomplete(&copy) {
-            return Ok(true);
-        }
-        if copy.metadata().deletion_timestamp_text().is_empty() && !self.args.dry_run {
-            let unchanged =
-                json!({"preconditions": {"resourceVersion": copy.metadata().resource_version()}});
-            let path = format!("/api/v1/persistentvolumes/{}", json::name(&copy));
-            let request =
-                Request::new(Method::DELETE, path).json("application/json", &unchanged)?;
-            self.client.bytes(request).await?;
-        }
-        Ok(false)
+        let written = Box::pin(self.session.copy(snapshot, &format!("pv/{volume}"))).await?;
+        Ok(written.warning.map(|text| format!("claim {claim}: {text}")))
     }
 }

@@ -8,11 +8,11 @@ use skiff_api::volume::replicated::Record;
 use skiff_api::{CustomKind, Key, Kind, volume};
 use skiff_engine::policy::backup::catalog::{Backup, Coverage, Data};
 use skiff_engine::policy::backup::contents::{AWAITING_DATA, is_managed};
-use skiff_engine::policy::release;
 use skiff_objects::{
     APIService, AnyObject as _, CustomResourceDefinition, PersistentVolume, PersistentVolumeClaim,
     RoleBinding, WebhookConfiguration,
 };
+use skiff_records::release;
 
 use super::choose::{self, Scope, claim_name};
 use super::isolate;

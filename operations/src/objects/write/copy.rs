@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Kind, replicas};
-use skiff_engine::policy::release::{REVISION, STOPPED};
 use skiff_objects::Service;
+use skiff_records::release::{REVISION, STOPPED};
 
 /// The annotation by which `rollout restart` replaces pods. A restart makes no other version.
 const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";

@@ -77,14 +77,15 @@ impl Switch {
         let is_running = |(key, object): &Stored| {
             is_workload(key) && *key.name == **name && !Pod::of(object).has_ended()
         };
-        if !self.live.iter().any(is_running) {
+        let is_successor = self.predecessor_grade(name).is_some();
+        if !is_successor && !self.live.iter().any(is_running) {
             return;
         }
         self.judge.replaced.insert(name.clone());
         if facts.observed.is_unstable(name, facts.now) {
             self.judge.unstable.insert(name.clone());
         }
-        if self.judged_route(service).is_some() && !service.starts_first() {
+        if (is_successor || self.judged_route(service).is_some()) && !service.starts_first() {
             self.judge.stopped_sites.insert(name.clone());
         }
     }
@@ -100,7 +101,7 @@ impl Switch {
     pub(super) fn ask_former(&mut self, facts: &Facts) -> Vec<Action> {
         let target = Arc::clone(&self.target);
         let migrates = target.migrates(&self.live);
-        let mut actions = Vec::new();
+        let mut actions = self.ask_sites();
         for service in &target.services {
             if self.judged_route(service).is_none_or(|key| facts.route_problem(key).is_some()) {
                 continue;
@@ -126,7 +127,8 @@ impl Switch {
     pub(super) fn choose_checks(&mut self, facts: &Facts) {
         let target = Arc::clone(&self.target);
         for service in &target.services {
-            let former = self.former_answer(service, facts);
+            let own = self.former_answer(service, facts);
+            let former = self.predecessor_grade(&service.name).unwrap_or(own);
             if self.options.checks_answers
                 && self.judge.changed.contains_key(&service.name)
                 && let Some(check) = service.first_answer(&self.live, former)

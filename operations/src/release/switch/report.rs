@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde_json::Value;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis};
-use skiff_engine::policy::release::Step;
 use skiff_node_contract::answer::Grade;
 use skiff_objects::Pod;
+use skiff_records::release::Step;
 
 use super::{Phase, Running, Switch};
 use crate::objects::blocking;
@@ -23,6 +23,9 @@ use crate::{Fault, Progress};
 
 /// How long a route must fail. The gateways report every two seconds, so a shorter failure may be the old version's.
 const ROUTE_FAILURE_MIN: Duration = Duration::from_secs(5);
+
+/// The same for a site that was not changed. It may need a while to reconnect to what was.
+const SITE_FAILURE_MIN: Duration = Duration::from_secs(15);
 
 /// When the leader is asked next.
 #[derive(Default)]
@@ -46,7 +49,7 @@ impl Reports {
 /// Ends the switch, after showing what the failed service's pods have to say.
 pub(super) fn fail(service: &Service, fault: Fault) -> (Phase, Vec<Action>) {
     let subject = match fault {
-        Fault::RouteFailing => service.ingress(),
+        Fault::RouteFailing | Fault::Broken => service.ingress(),
         // The diagnosis knows no more than the fault says.
         Fault::BadAnswer(_) | Fault::PageGone(_) | Fault::Restarted | Fault::Replaced => None,
         Fault::Reported(_) | Fault::KeepsExiting | Fault::Timeout(..) => service.workload(),
@@ -132,6 +135,7 @@ impl Switch {
         if may_end || facts.now >= self.reports.routes_due {
             self.reports.routes_due = facts.now.after(blocking::INTERVAL);
             actions.extend(self.watched_routes().map(|(_, key)| Action::ReadProblems(key.clone())));
+            actions.extend(self.ask_sites());
         }
         (Phase::CheckRoutes, actions)
     }
@@ -139,15 +143,21 @@ impl Switch {
     pub(super) fn check_routes(&mut self, facts: &Facts) -> (Phase, Vec<Action>) {
         let since = self.reports.failing_since.unwrap_or(facts.now);
         let failing = self.watched_routes().find(|(_, key)| facts.route_problem(key).is_some());
-        match failing {
-            Some((service, _)) if facts.now.since(since) >= ROUTE_FAILURE_MIN => {
+        match (failing, self.broken_site(facts)) {
+            (Some((service, _)), _) if facts.now.since(since) >= ROUTE_FAILURE_MIN => {
                 return fail(service, Fault::RouteFailing);
             }
-            Some(_) => self.reports.failing_since = Some(since),
-            None if self.reports.watched_for(facts.now) >= self.options.watch => {
+            (_, Some((name, site))) if facts.now.since(since) >= SITE_FAILURE_MIN => {
+                let subject = Some(site.ingress.clone());
+                let diagnosis =
+                    Action::Diagnose { service: name.clone(), subject, is_about_new_pods: false };
+                return (Phase::Fail(name.clone(), Fault::Broken), vec![diagnosis]);
+            }
+            (Some(_), _) | (_, Some(_)) => self.reports.failing_since = Some(since),
+            (None, None) if self.reports.watched_for(facts.now) >= self.options.watch => {
                 return self.finish(facts);
             }
-            None => self.reports.failing_since = None,
+            (None, None) => self.reports.failing_since = None,
         }
         let watching = "Watching the new version for errors and restarts...".to_owned();
         (Phase::Observe, Action::wait(watching))

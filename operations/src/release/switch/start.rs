@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde_json::json;
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Kind, Millis};
-use skiff_engine::policy::release::{Migration, Step};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::answer::Check;
 use skiff_objects::{AnyObject as _, Pod};
+use skiff_records::release::{Migration, Step};
 
 use super::Switch;
 use crate::objects::write::{Desired, Form};
@@ -24,7 +24,9 @@ const BINDING_WAIT: Duration = Duration::from_secs(30);
 impl Switch {
     /// Removes the services that leave, and writes what the others need.
     pub(super) fn write_shared(&self, now: Millis) -> Vec<Action> {
-        let is_leaving = |(key, _): &Stored| self.target.leaving.contains(key);
+        let is_leaving = |stored: &Stored| {
+            self.target.leaving.contains(&stored.0) && !self.awaits_successor(stored)
+        };
         let mut actions: Vec<_> = dependencies::deletion_order(&self.live, is_leaving)
             .into_iter()
             .map(|group| self.delete(group, now))
@@ -40,7 +42,7 @@ impl Switch {
         actions
     }
 
-    fn delete(&self, objects: Vec<&Stored>, now: Millis) -> Action {
+    pub(super) fn delete(&self, objects: Vec<&Stored>, now: Millis) -> Action {
         let objects = objects.into_iter().cloned().collect();
         Action::Delete { objects, timeout: self.time_left(now) }
     }
@@ -61,6 +63,9 @@ impl Switch {
         if service.role == Role::Lasting {
             if self.judge.changed.contains_key(name) {
                 actions.extend(ledger.reach(Step::Switch));
+            }
+            if !service.starts_first() {
+                actions.extend(self.retire_sites(|successor| successor == name, facts));
             }
             actions.push(deletion);
         } else {

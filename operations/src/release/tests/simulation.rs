@@ -1,9 +1,12 @@
 //! Runs the real state machines against the real engine in memory. Two commands work at once, and each may be killed or
-//! stalled after any write. `SKIFF_SEED` repeats one sequence, and prints it.
+//! stalled after any write. `SKIFF_SEED` repeats one sequence and prints it, or runs a range such as `500..5000`.
 
 mod cluster;
 mod command;
+mod data;
 mod invariants;
+mod nodes;
+mod replacing;
 
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -17,13 +20,16 @@ const COMMANDS: u32 = 14;
 const SECONDS_MAX: u32 = 5000;
 
 fn draw_task(random: &mut StdRng, version: u32) -> Task {
-    let behaviour = match random.random_range(0..12) {
+    let behaviour = match random.random_range(0..16) {
         0..3 => Behaviour::Good,
         3 => Behaviour::NoBoot,
         4..7 => Behaviour::BadMigration,
         7 => Behaviour::SlowMigration,
         8 => return Task::Rollback,
         9 => return Task::RollbackWithData,
+        10 | 11 => return Task::Restore,
+        12 => return Task::Import,
+        13 => return Task::Convert,
         _ => return Task::Undo,
     };
     Task::Deploy { version, behaviour }
@@ -42,6 +48,9 @@ fn simulate(seed: u64) {
             if begun == COMMANDS {
                 return;
             }
+            if cluster.backup.is_none() || random.random_ratio(1, 20) {
+                cluster.back_up();
+            }
             cluster.disk_is_short = random.random_ratio(1, 8);
         }
         let may_begin = commands.len() < 2 && begun < COMMANDS;
@@ -57,7 +66,10 @@ fn simulate(seed: u64) {
 
 fn simulate_all(seeds: std::ops::Range<u64>) {
     match std::env::var("SKIFF_SEED") {
-        Ok(seed) => simulate(seed.parse().unwrap()),
+        Ok(text) => match text.split_once("..") {
+            Some((first, end)) => (first.parse().unwrap()..end.parse().unwrap()).for_each(simulate),
+            None => simulate(text.parse().unwrap()),
+        },
         Err(_) => seeds.for_each(simulate),
     }
 }

@@ -106,7 +106,7 @@ fn names_ports_health_and_data_are_as_in_docker() {
 }
 
 #[test]
-fn directories_of_an_earlier_version_stay_in_use() {
+fn directories_of_an_earlier_version_move_into_claims_once() {
     let root = "/var/lib/skiff-volumes/default";
     fs::create_dir_all(root).unwrap();
     let former = format!("former{}", std::process::id());
@@ -132,14 +132,17 @@ fn directories_of_an_earlier_version_stay_in_use() {
         cluster.skiff(&format!("compose {line} -f {}", cluster.file("compose.yaml", &project)))
     };
 
-    compose("one", &format!("up --node {node}")).ok();
+    assert!(compose("one", "convert").err.contains("the claim starts empty"));
+    let said = compose("one", &format!("up --node {node}")).err;
+    assert!(said.contains("The claim new-name-data has the data of"), "{said}");
     let said = compose("two", "up").err;
     assert!(said.contains("service one is no longer in the Compose file"), "{said}");
     assert!(compose("two", "up --remove-orphans").ok().contains("pod/one deleted"));
-    compose("two", "down --volumes").ok();
-    compose("two", "up").ok();
     wait_for_log(&cluster, "two", "old rows");
     assert_eq!(cluster.pods("default", "app")[0]["spec"]["nodeName"], node);
+    compose("two", "down --volumes").ok();
+    let said = compose("two", "up").err;
+    assert!(!said.contains("has the data of"), "{said}");
     drop(data);
     for dir in std::path::Path::new(root).ancestors().take(2) {
         // The machine may have other volumes.

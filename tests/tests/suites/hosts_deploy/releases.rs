@@ -78,14 +78,55 @@ mod full {
     }
 
     #[test]
-    fn a_version_that_has_lost_its_first_page_gets_no_visitor() {
-        let developer = released(3);
+    fn a_renamed_site_takes_over_only_once_it_answers_and_fails_no_request() {
+        let developer = released(1);
         let traffic = super::super::requests(&developer, "app.test");
         run(
             &developer,
-            "version v2 404; exits 2 'removed on purpose' skiff compose up --build; serves v1-a",
+            "sed -i 's/^  web:/  site:/' compose.yaml; fails '--remove-orphans replaces' skiff compose up
+            version v2 500; exits 2 'gets 500' skiff compose up --build --remove-orphans --timeout 1m; serves v1-a
+            version v3; says 'deployment.apps/web deleted' skiff compose up --build --remove-orphans; serves v3-a
+            skiff rollback; serves v1-a",
         );
-        traffic.assert_no_failure("the release");
+        traffic.assert_no_failure("the renaming");
+    }
+
+    #[test]
+    fn a_release_that_breaks_an_unchanged_site_is_taken_back() {
+        let developer = released(1);
+        run(
+            &developer,
+            r#"cat >compose.override.yaml <<'END'
+services:
+  status: {build: ., volumes: [uploads:/uploads], command: [/busybox, sh, -c, "trap exit TERM; echo $STATUS >/uploads/status; /busybox sleep 9999 & wait"]}
+END
+            STATUS='200 OK' skiff compose up; serves v1-a
+            STATUS='500 Broken' exits 2 'web is unchanged, but fails' skiff compose up; cat ~/output; serves v1-a"#,
+        );
+    }
+
+    #[test]
+    fn a_rollback_refuses_at_once_if_its_image_is_gone() {
+        let developer = released(1);
+        let first = developer.ok("skiff get deployment web -o 'jsonpath={..image}'");
+        run(&developer, "version v2; skiff compose up --build");
+        developer.ok(&format!("skiff image rm --force {first}"));
+        skiff_tests::wait::until(
+            "the node lacks the image",
+            skiff_tests::cluster::PODS_MAX,
+            || {
+                let node = developer.world.docker(0);
+                node.invoke(&["rmi", &first]);
+                node.invoke(&["inspect", &first])
+                    .result()
+                    .err()
+                    .ok_or("it is still there".to_owned())
+            },
+        );
+        run(
+            &developer,
+            "fails 'Build or load that image again' skiff rollback --timeout 30s; serves v2-a",
+        );
     }
 
     #[test]

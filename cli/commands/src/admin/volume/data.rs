@@ -6,7 +6,7 @@ use std::path::Path;
 
 use skiff_api::volume::trailer::{self, Discarded, Trailer};
 use skiff_backup::claim::Written;
-use skiff_client::{Client, ClientError};
+use skiff_client::{Client, ClientError, Upload};
 use skiff_operations::data::transfer::request;
 
 use crate::output::error::CliError;
@@ -34,7 +34,16 @@ pub(super) fn report(backup: &Written) {
 pub(super) async fn upload(client: &Client, from: &str, to: &str) -> Result<Written, CliError> {
     let file = File::open(from).map_err(CliError::file("read", Path::new(from)))?;
     let size = file.metadata().ok().map(|file| file.len());
-    let pieces = skiff_image::chunks(Box::new(file));
+    send(client, skiff_image::chunks(Box::new(file)), size, to).await
+}
+
+/// Copies an archive of about `size` bytes to `pv/NAME`.
+pub(crate) async fn send(
+    client: &Client,
+    pieces: Upload,
+    size: Option<u64>,
+    to: &str,
+) -> Result<Written, CliError> {
     let response = progress::upload(client, request().query("to", to), pieces, size).await?;
     Ok(serde_json::from_slice(&response).map_err(ClientError::Decode)?)
 }

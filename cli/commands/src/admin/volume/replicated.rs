@@ -32,16 +32,20 @@ fn scrub_progress(record: &Record) -> Option<String> {
 }
 
 impl Claim {
-    pub(crate) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
-        let from = format!("pv/{}", self.volume_name()?);
+    pub(super) async fn convert(&self, node: Option<&str>) -> Result<(), CliError> {
         let node = node.map(node_name);
         let copy = self.operate(Operation::Convert { node }).await?;
-        self.replace_from(&from, &copy).await?;
+        self.move_into(&copy).await?;
         print::line(&format!(
             "{} is converted, and its pods can start. Leave its storageClassName as it is.\n\
              The previous data is kept until you run `skiff delete pv {copy}`",
             self.key.name
         ))?;
+        self.until_copied().await
+    }
+
+    /// Waits until a converted claim has its other copies.
+    pub(crate) async fn until_copied(&self) -> Result<(), CliError> {
         self.print_copies(&self.wait(|record| record.health != Health::Rebuilding).await?)
     }
 

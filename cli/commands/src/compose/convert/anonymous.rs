@@ -54,7 +54,7 @@ pub(super) fn take<'r>(
 ) -> Life {
     let target = context.target;
     let is_disposable = own.take_switch("disposable");
-    if !target.is_up || target.avoids_claims {
+    if !target.is_up {
         return Life::Unmanaged;
     }
     if workload.is_task() {

@@ -1,7 +1,7 @@
 //! Gives a service with one replica a hostname that outlasts its pods, if its file names none. Programs such as RabbitMQ
 //! file their data under it.
 
-use skiff_engine::policy::release::DEFAULT_HOSTNAME;
+use skiff_records::release::DEFAULT_HOSTNAME;
 
 use super::build::ObjectBuilder;
 use super::{Context, Draft, text};

@@ -16,7 +16,7 @@ use super::{Context, Dependency, Draft, OrderedService, Route, container, networ
 use crate::json;
 
 /// The label of a step's pod. Its value is the service's name.
-pub(crate) const PRECEDES: &str = skiff_engine::policy::release::PRE_START_OF;
+pub(crate) const PRECEDES: &str = skiff_records::release::PRE_START_OF;
 
 /// The fields of a service's container that a step does not inherit.
 const NOT_INHERITED: [&str; 7] =

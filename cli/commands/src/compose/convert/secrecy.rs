@@ -10,7 +10,7 @@ use super::load::{ORIGINS, Origins, Variables};
 use super::{Context, text};
 
 /// The label of a Secret with a service's variables. Its value is the service's name.
-pub(crate) const VARIABLES: &str = skiff_engine::policy::release::VARIABLES_OF;
+pub(crate) const VARIABLES: &str = skiff_records::release::VARIABLES_OF;
 
 /// The variable that has the script of a health check.
 const HEALTH_CHECK: &str = "SKIFF_HEALTHCHECK";

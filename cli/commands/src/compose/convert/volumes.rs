@@ -1,4 +1,4 @@
-//! Decides where each named volume is stored. A volume that exists is never given another place.
+//! Decides where each named volume is stored. A volume that exists never starts empty in another place.
 
 use std::collections::BTreeMap;
 
@@ -62,6 +62,8 @@ pub(super) struct Volumes<'r> {
     claims: BTreeMap<String, Value>,
     /// By the name of the claim.
     pub wishes: BTreeMap<String, Wish>,
+    /// The claims whose data is still in a node's directory, by that directory.
+    pub moves: BTreeMap<String, String>,
 }
 
 impl<'r> Volumes<'r> {
@@ -70,6 +72,7 @@ impl<'r> Volumes<'r> {
             definitions: definitions.into_items().into_iter().collect(),
             claims: BTreeMap::new(),
             wishes: BTreeMap::new(),
+            moves: BTreeMap::new(),
         }
     }
 
@@ -100,19 +103,16 @@ impl<'r> Volumes<'r> {
         let mut fields = item.clone().fields();
         let (own_name, is_external) = content::own_name(&mut fields);
         let wish = Wish::take(&mut fields);
-        let directory = |path: String| {
+        if let Some(path) = device(fields, context) {
+            item.warn(format!(
+                "stored in {path} on the pod's node; the image's files are not copied into it"
+            ));
             if wish != Wish::default() {
                 item.error(format!(
                     "x-skiff needs a claim, but the volume is the directory {path}"
                 ));
             }
-            Some(Place::Directory(path))
-        };
-        if let Some(path) = device(fields, context) {
-            item.warn(format!(
-                "stored in {path} on the pod's node; the image's files are not copied into it"
-            ));
-            return directory(path);
+            return Some(Place::Directory(path));
         }
         let target = context.target;
         let (name, directories) = names(key, own_name, is_external, context.project);
@@ -123,15 +123,19 @@ impl<'r> Volumes<'r> {
         let is_new = !target.claims.contains(&claim);
         let existing =
             directories.iter().chain([&name]).find(|name| target.directories.contains(*name));
-        let existing = if target.own_claims.contains(&claim) { None } else { existing };
-        if let Some(name) =
-            existing.or(directories.first().filter(|_| target.avoids_claims && is_new))
+        if let Some(directory) = existing
+            && !target.bound_claims.contains(&claim)
         {
-            let path = format!("{VOLUMES}/{}/{name}", target.namespace);
-            item.warn(format!("stored in {path} on the pod's node; it is not a claim, so `skiff volume` does not back it up"));
-            return directory(path);
-        }
-        if is_external && is_new {
+            let path = format!("{VOLUMES}/{}/{directory}", target.namespace);
+            let advice =
+                format!("`skiff compose up` moves its data from {path} into the claim {claim}");
+            if !target.is_up {
+                item.warn(format!("the claim starts empty, unless {advice}"));
+            } else if !target.moves_directories {
+                item.error(format!("the volume is still a directory; {advice}"));
+            }
+            self.moves.insert(path, claim.clone());
+        } else if is_external && is_new {
             item.warn(format!("the external Docker volume is not used; `skiff volume restore` can fill the claim {claim}"));
         }
         self.wishes.insert(claim.clone(), wish);

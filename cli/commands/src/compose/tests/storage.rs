@@ -7,8 +7,8 @@ fn volumes(conversion: &Conversion) -> &Value {
 }
 
 #[test]
-fn only_a_new_volume_becomes_a_claim() {
-    // Columns: case name, definition, existing directories, the project's claims, the name of the directory or claim.
+fn the_directory_of_a_volume_moves_into_its_claim_unless_that_has_data() {
+    // Columns: case name, definition, existing directories, the bound claims, the directory that moves or else the claim.
     let cases = [
         ("new", "", "other_data", "", "shop-data"),
         ("a directory", "", "shop_data", "", "/shop_data"),
@@ -27,12 +27,13 @@ fn only_a_new_volume_becomes_a_claim() {
         let target = Destination {
             directories: set(directories),
             claims: set("shop-data data"),
-            own_claims: set(claims),
+            bound_claims: set(claims),
+            moves_directories: true,
             ..Destination::default()
         };
         let (conversion, _) = converted_for(&[("compose.yaml", &text)], &[], target);
         let volume = &volumes(&conversion)[0];
-        let path = volume["hostPath"]["path"].as_str();
+        let path = conversion.moves.keys().next();
         let path = path.and_then(|path| path.strip_prefix("/var/lib/skiff-volumes/default"));
         assert_eq!(
             path.or(volume["persistentVolumeClaim"]["claimName"].as_str()),

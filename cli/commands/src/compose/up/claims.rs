@@ -4,19 +4,22 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::{Kind, quantity};
+use skiff_api::{Key, Kind, json, quantity};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
 use skiff_objects::PersistentVolumeClaim;
-use skiff_operations::release::Stored;
-use skiff_operations::release::view::{self, Template, is_workload};
+use skiff_operations::data::replace::{Goal, NewData, Pods, Replaced, Replacement};
+use skiff_records::lease::{Hold, LeaseId};
 
 use crate::admin::volume::Claim;
 use crate::client::connect::Cluster;
-use crate::compose::control;
 use crate::compose::convert::{Conversion, Wish};
 use crate::output::error::CliError;
 use crate::output::print;
+use crate::verbs::operation;
+
+/// How long a release waits for the pods that have stopped for a copy.
+const RESTART_WAIT: Duration = Duration::from_secs(60);
 
 /// What happens to an existing claim.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -108,67 +111,80 @@ pub(super) async fn changes(
     Ok(changes)
 }
 
-/// Carries the changes out. The services that a conversion stops are started again, also if it fails.
+/// Carries the changes out. The pods of a converted claim stop while it is copied, and start again however that ends.
 pub(super) async fn apply(
     cluster: &Cluster,
     changes: &[Change],
-    live: &[Stored],
+    lease: &LeaseId,
     timeout: Duration,
 ) -> Result<(), CliError> {
+    let mut converted = Vec::new();
     for change in changes {
         change.lines().iter().for_each(|line| print::note(line));
+        let key = cluster.key(Kind::PersistentVolumeClaim, &change.claim);
+        if change.is_converted {
+            converted.push(Claim::at(&cluster.client, key.clone()).await?);
+        }
         if let Some(patch) = change.patch().map(Patch::Merge) {
-            let key = cluster.key(Kind::PersistentVolumeClaim, &change.claim);
             let options = WriteOptions::default();
             let _: Value = cluster.client.patch(&key, None, &patch, &options).await?;
         }
     }
-    let converted: Vec<_> = changes.iter().filter(|change| change.is_converted).collect();
-    // A user who may not convert fails here, before anything stops.
-    let mut claims = Vec::new();
-    for change in &converted {
-        let key = cluster.key(Kind::PersistentVolumeClaim, &change.claim);
-        claims.push(Claim::at(&cluster.client, key).await?);
+    if converted.is_empty() {
+        return Ok(());
     }
-    let convert = async {
-        for claim in &claims {
-            claim.convert(None).await?;
+    Box::pin(convert(cluster, &converted, lease, timeout)).await
+}
+
+async fn convert(
+    cluster: &Cluster,
+    claims: &[Claim],
+    lease: &LeaseId,
+    timeout: Duration,
+) -> Result<(), CliError> {
+    let names = claims.iter().map(|claim| claim.key.name.to_string()).collect();
+    let replacement = Replacement {
+        claims: claims
+            .iter()
+            .map(|claim| NewData { claim: claim.key.clone(), node: None, goal: Goal::Conversion })
+            .collect(),
+        pods: Pods::Users,
+        hold: Some((lease.clone(), Hold { claims: names, ..Hold::default() })),
+        leases: vec![lease.clone()],
+        timeout,
+        ..Replacement::default()
+    };
+    let sources =
+        claims.iter().map(|claim| (claim.key.clone(), format!("pv/{}", json::name(&claim.volume))));
+    let replaced = copy(cluster, &replacement, &sources.collect::<Vec<_>>()).await?;
+    operation::session(cluster).name_former_data(&replaced);
+    for claim in claims {
+        Claim::at(&cluster.client, claim.key.clone()).await?.until_copied().await?;
+    }
+    Ok(())
+}
+
+/// Carries out a replacement whose data is in the cluster. `sources` has each of its claims, with the location of that data.
+pub(super) async fn copy(
+    cluster: &Cluster,
+    replacement: &Replacement,
+    sources: &[(Key, String)],
+) -> Result<Vec<Replaced>, CliError> {
+    let session = &operation::session(cluster);
+    let fill = |index: usize, volume| async move {
+        if let Some((claim, from)) = sources.get(index) {
+            print::note(&format!("Copying the data of {}...", claim.name));
+            let written = session.copy(from, &format!("pv/{volume}")).await?;
+            if let Some(warning) = written.warning {
+                return Err(CliError::Failed(format!("cannot copy {from}: {warning}")));
+            }
         }
         Ok(())
     };
-    let names: Vec<_> = converted.iter().map(|change| change.claim.as_str()).collect();
-    Box::pin(while_unused(cluster, &names, live, timeout, convert)).await
-}
-
-/// Stops the services that use some claims, does the work, and starts them again, also if it fails.
-pub(super) async fn while_unused(
-    cluster: &Cluster,
-    claims: &[&str],
-    live: &[Stored],
-    timeout: Duration,
-    work: impl Future<Output = Result<(), CliError>>,
-) -> Result<(), CliError> {
-    let is_user = |(key, workload): &&Stored| {
-        is_workload(key)
-            && Template::of(workload).spec().claim_names().any(|name| claims.contains(&name))
-    };
-    // What is stopped or suspended already must not be started afterwards.
-    let is_stopped = |(_, workload): &&Stored| {
-        crate::json::flag(workload, "/spec/suspend") || view::start_patch(workload).is_some()
-    };
-    let users = live
-        .iter()
-        .filter(is_user)
-        .filter(|stored| !is_stopped(stored))
-        .map(|(key, _)| key.name.to_string())
-        .collect();
-    let stop_and_work = async {
-        control::stop(cluster, live, &users, timeout).await?;
-        work.await
-    };
-    let result = Box::pin(stop_and_work).await;
-    let started = control::start(cluster, live, &users, timeout).await;
-    result.and(started)
+    let (_, replaced) = Box::pin(session.replace_data(replacement, fill)).await?;
+    // The release compares its pods with these. It may also be what repairs them.
+    drop(session.until_restarted(&replaced, RESTART_WAIT.min(replacement.timeout)).await);
+    Ok(replaced)
 }
 
 #[cfg(test)]

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, NODE_LOST};
-use skiff_client::{ListOptions, Patch, WriteOptions};
-use skiff_engine::policy::release::DEFAULT_HOSTNAME;
+use skiff_client::ListOptions;
+use skiff_client::request::object_path;
 use skiff_objects::{AnyObject as _, Pod};
 use skiff_operations::release::view::{self, is_workload};
 use skiff_operations::release::{Basis, Stored};
+use skiff_records::release::DEFAULT_HOSTNAME;
+use skiff_records::request::Request;
 
 use crate::client::connect::Cluster;
 use crate::compose::{marks, text};
@@ -63,34 +65,27 @@ async fn pod_name(cluster: &Cluster, service: &str) -> Result<Option<String>, Cl
     Ok(serving.map(|pod| text::name(pod.metadata().name())))
 }
 
-/// Notes on an imported claim under which hostnames its data was written, and gives them to the deployed services that
-/// have a default one.
-pub(super) async fn record(
+/// The writes that note on an imported claim under which hostnames its data was written, and give them to the deployed
+/// services that have a default one.
+pub(super) fn writes(
     cluster: &Cluster,
     claim: &Key,
     hostnames: &Hostnames,
     live: &[Stored],
-) -> Result<(), CliError> {
+) -> Vec<Request> {
     if hostnames.is_empty() {
-        return Ok(());
+        return Vec::new();
     }
+    let patch = |key: &Key, patch| Request::new("PATCH", object_path(key, None), &patch);
     let listed = json!({"metadata": {"annotations": {IMPORTED: json!(hostnames).to_string()}}});
-    let mut patches = vec![(claim.clone(), listed)];
+    let mut writes = vec![patch(claim, listed)];
     for (service, name) in hostnames.iter().filter(|(_, name)| text::name(name) == **name) {
         let pod = Pod::of(view::pod(marks::find(live, &[Kind::Deployment], service)));
         if pod.metadata().annotations().has(DEFAULT_HOSTNAME) && pod.spec().has_hostname() {
             let template = json!({"metadata": {"annotations": {DEFAULT_HOSTNAME: name}}, "spec": {"hostname": name}});
-            patches.push((
-                cluster.key(Kind::Deployment, service),
-                json!({"spec": {"template": template}}),
-            ));
+            let key = cluster.key(Kind::Deployment, service);
+            writes.push(patch(&key, json!({"spec": {"template": template}})));
         }
     }
-    for (key, patch) in patches {
-        let _: Value = cluster
-            .client
-            .patch(&key, None, &Patch::Merge(patch), &WriteOptions::default())
-            .await?;
-    }
-    Ok(())
+    writes
 }

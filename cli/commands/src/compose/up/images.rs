@@ -6,9 +6,9 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
-use skiff_engine::policy::release;
 use skiff_objects::Container;
 use skiff_operations::release::Basis;
+use skiff_records::release;
 
 use super::docker::{self, LocalImage, is_build_of};
 use super::platform::{self, Wishes, architecture};

@@ -2,31 +2,33 @@
 //! nothing in that Docker, apart from a temporary image and container.
 
 use std::collections::BTreeMap;
-use std::process::Stdio;
 
 use serde::Deserialize;
 use serde_json::Value;
 use skiff_api::Kind;
-use skiff_engine::policy::anonymous::Replacement;
+use skiff_engine::policy::{anonymous as anonymous_policy, volume::SELECTED_NODE};
+use skiff_objects::AnyObject as _;
+use skiff_operations::data::Session;
+use skiff_operations::data::replace::{Goal, NewData, Pods, Replaced, Replacement};
+use skiff_operations::data::restore::{Scope, check_users};
 use skiff_operations::objects::write::{Desired, Reach};
+use skiff_operations::release::{Leases, Stored};
 
-use super::claims;
-use super::docker::{docker, input, output};
+use super::docker::output;
 use super::hostnames::{self, Hostnames};
-use crate::admin::volume::Claim;
+use super::packer::Packer;
 use crate::args::ImportArgs;
 use crate::client::connect::Cluster;
-use crate::client::images::scratch;
 use crate::compose::convert::{VOLUME, anonymous, anonymous_claim};
 use crate::compose::project::Project;
 use crate::compose::{marks, placement, text};
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
+use crate::verbs::operation;
 
 const SERVICE_LABEL: &str = "com.docker.compose.service";
-/// An empty tar archive.
-const EMPTY_ARCHIVE_BYTES: usize = 1024;
+const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 /// A container of Docker Compose.
 #[derive(Debug, Default, Deserialize)]
@@ -54,8 +56,6 @@ struct Mount {
 struct Import {
     volume: String,
     claim: Desired,
-    /// Whether that claim is bound, and so has data.
-    replaces: bool,
     /// Those of the containers that have used the volume.
     hostnames: Hostnames,
 }
@@ -70,7 +70,7 @@ async fn words(args: &[&str]) -> Result<Vec<String>, CliError> {
 
 /// The first container of each of the project's services, by the service's name in the cluster.
 async fn containers(project: &Project) -> Result<BTreeMap<String, Container>, CliError> {
-    let label = format!("--filter=label=com.docker.compose.project={}", project.id.name);
+    let label = format!("--filter=label={PROJECT_LABEL}={}", project.id.name);
     let filters = [
         &label,
         "--filter=label=com.docker.compose.container-number=1",
@@ -115,17 +115,16 @@ fn users(volume: &str, containers: &BTreeMap<String, Container>) -> Hostnames {
         .collect()
 }
 
-/// What there is to import. Refuses a volume that is in use, and data that would be replaced by surprise.
+/// What there is to import. Refuses a volume that is in use.
 async fn plan(
-    cluster: &Cluster,
+    namespace: &str,
     project: &Project,
     shared: &[Value],
-    replaces: bool,
 ) -> Result<Vec<Import>, CliError> {
     let existing = words(&["volume", "ls", "--quiet"]).await?;
     let containers = containers(project).await?;
     let mut all = anonymous_volumes(project, &containers);
-    for claim in shared.iter().filter(|claim| Replacement::of(claim).is_none()) {
+    for claim in shared.iter().filter(|claim| anonymous_policy::Replacement::of(claim).is_none()) {
         match json::annotation(claim, VOLUME) {
             "" => {}
             name if existing.iter().any(|word| word == name) => {
@@ -143,100 +142,123 @@ async fn plan(
                 "a running container uses the volume {volume}; run `docker compose stop` first"
             )));
         }
-        for claim in marks::desired(&project.id, &cluster.namespace, &[claim]) {
-            let stored = cluster.client.get_opt::<Value>(&claim.key).await?;
-            let is_bound = stored.as_ref().and_then(skiff_api::volume::volume_ref).is_some();
-            if is_bound && !replaces {
-                return Err(CliError::Usage(format!(
-                    "the claim {} already has data; --replace imports {volume} in its place, and keeps that data",
-                    claim.key.name
-                )));
-            }
-            imports.push(Import {
-                volume: volume.clone(),
-                claim,
-                replaces: is_bound,
-                hostnames: users(&volume, &containers),
-            });
+        for claim in marks::desired(&project.id, namespace, &[claim]) {
+            let hostnames = users(&volume, &containers);
+            imports.push(Import { volume: volume.clone(), claim, hostnames });
         }
     }
     Ok(imports)
 }
 
+/// Names the project's volumes that no import has.
+async fn name_left_out(project: &Project, imports: &[Import]) -> Result<(), CliError> {
+    let label = format!("--filter=label={PROJECT_LABEL}={}", project.id.name);
+    for volume in words(&["volume", "ls", "--quiet", &label]).await? {
+        if imports.iter().all(|import| import.volume != volume) {
+            print::warning(&format!(
+                "the volume {volume} is NOT imported, because no enabled service mounts it; `--profile '*'` enables all"
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Runs `skiff compose import`.
 pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliError> {
     let project = Project::read(&args.target.project)?;
-    let live = marks::project(cluster, &project.id).objects().await?;
+    let deployed = marks::project(cluster, &project.id);
+    let live = deployed.objects().await?;
     let known = placement::target(cluster, &project, &live, &args.target, &[]).await?;
     let shared = project.check(&known)?.shared;
-    let imports = plan(cluster, &project, &shared, args.replace).await?;
+    let imports = plan(&cluster.namespace, &project, &shared).await?;
+    name_left_out(&project, &imports).await?;
     if imports.is_empty() {
         let name = &project.id.name;
         return Err(CliError::Failed(format!("Docker has no volume of the project {name}")));
     }
+    // A user who may not restore fails here, before anything is created.
+    cluster.list(Kind::PersistentVolume, None, &Default::default()).await?;
     if let Some(namespace) = super::missing_namespace(cluster).await? {
         namespace.write(&cluster.client, Reach::Store).await?;
     }
-    // A user who may not restore fails here, before anything stops.
-    cluster.list(Kind::PersistentVolume, None, &Default::default()).await?;
-    let work = async {
-        for import in &imports {
-            Box::pin(import.run(cluster, known.node.clone())).await?;
-            hostnames::record(cluster, &import.claim.key, &import.hostnames, &live).await?;
+    let session = operation::session(cluster);
+    let scope =
+        Scope::Project { namespace: cluster.namespace.clone(), name: deployed.name.clone() };
+    let leases = Box::pin(Leases::take(&session, &scope, args.timeout)).await?;
+    let imported = async {
+        let live = deployed.objects().await?;
+        let mut replacement = replacement(cluster, &imports, &live, known.node, args).await?;
+        replacement.leases = leases.ids();
+        let replaced = Box::pin(copy(&session, &imports, &replacement)).await?;
+        for Import { claim, volume, .. } in &imports {
+            print::line(&format!("{} is imported from the volume {volume}", claim.key.name))?;
         }
-        Ok(())
+        session.name_former_data(&replaced);
+        Ok(session.until_restarted(&replaced, args.timeout).await?)
     };
-    let replaced: Vec<_> = imports
-        .iter()
-        .filter(|import| import.replaces)
-        .map(|import| &*import.claim.key.name)
-        .collect();
-    Box::pin(claims::while_unused(cluster, &replaced, &live, args.timeout, work)).await
+    let imported = Box::pin(imported).await;
+    leases.free().await;
+    imported
 }
 
-impl Import {
-    async fn run(&self, cluster: &Cluster, node: Option<String>) -> Result<(), CliError> {
-        let archive = tempfile::NamedTempFile::new_in(scratch());
-        let archive = archive.map_err(CliError::file("create a temporary file in", &scratch()))?;
-        let file = archive.reopen().map_err(CliError::file("open", archive.path()))?;
-        export(&self.volume, file).await?;
-        let key = &self.claim.key;
-        if cluster.client.get_opt::<Value>(key).await?.is_none() {
-            // With a selected node, the claim would get an empty volume first.
-            let mut claim = self.claim.clone();
-            if let Some(Value::Object(all)) = claim.value.pointer_mut("/metadata/annotations") {
-                all.remove(skiff_engine::policy::volume::SELECTED_NODE);
-            }
-            claim.write(&cluster.client, Reach::Store).await?;
+/// Creates the missing claims. Refuses data that would be replaced by surprise, and a pod that would stay stopped.
+async fn replacement(
+    cluster: &Cluster,
+    imports: &[Import],
+    live: &[Stored],
+    node: Option<String>,
+    args: &ImportArgs,
+) -> Result<Replacement, CliError> {
+    let pods = if args.replace { Pods::Users } else { Pods::Refuse };
+    let mut replacement = Replacement { pods, ..Replacement::default() };
+    for Import { volume, claim, hostnames } in imports {
+        let claim = claim.key.clone();
+        let stored = cluster.client.get_opt::<Value>(&claim).await?;
+        let is_bound = stored.as_ref().and_then(skiff_api::volume::volume_ref).is_some();
+        if is_bound && !args.replace {
+            return Err(CliError::Usage(format!(
+                "the claim {} already has data; --replace imports {volume} in its place, and keeps that data",
+                claim.name
+            )));
         }
-        let claim = Claim::at(&cluster.client, key.clone()).await?;
-        let path = archive.path().to_string_lossy();
-        claim.import(&path, node.filter(|_| !self.replaces)).await?;
-        print::line(&format!("{} is imported from the volume {}", key.name, self.volume))
+        if is_bound {
+            check_users(&operation::session(cluster), &claim, true, &[]).await?;
+        }
+        replacement.writes.extend(hostnames::writes(cluster, &claim, hostnames, live));
+        let node = if is_bound { None } else { node.clone() };
+        replacement.claims.push(NewData { claim, node, goal: Goal::Restore });
     }
+    for import in imports {
+        create_unbound(cluster, &import.claim).await?;
+    }
+    Ok(replacement)
 }
 
-/// Writes a volume to a tar archive, through a container that has no files and never runs.
-async fn export(volume: &str, to: std::fs::File) -> Result<(), CliError> {
-    let failed = || CliError::Failed(format!("Docker cannot export the volume {volume}"));
-    let name = format!("skiff-import-{}", std::process::id());
-    let empty = input(&"\0".repeat(EMPTY_ARCHIVE_BYTES))?;
-    let mount =
-        format!("--mount=type=volume,source={volume},target=/volume,readonly,volume-nocopy");
-    let mut steps = [
-        docker(&["import", "-", &name]),
-        docker(&["create", "--name", &name, "--network=none", &mount, &name, "/"]),
-        docker(&["cp", &format!("{name}:/volume/."), "-"]),
-    ];
-    let [import, create, copy] = &mut steps;
-    import.stdin(empty).stdout(Stdio::null());
-    create.stdout(Stdio::null());
-    copy.stdout(to);
-    let mut is_good = true;
-    for step in &mut steps {
-        is_good = is_good && step.status().await.is_ok_and(|status| status.success());
+/// Creates a claim that waits for its data, unless it exists.
+pub(super) async fn create_unbound(cluster: &Cluster, claim: &Desired) -> Result<(), CliError> {
+    if cluster.client.get_opt::<Value>(&claim.key).await?.is_none() {
+        // With a selected node, the claim would get an empty volume first.
+        let mut claim = claim.clone();
+        claim.value.metadata_mut().annotations_mut().remove(SELECTED_NODE);
+        claim.write(&cluster.client, Reach::Store).await?;
     }
-    output(&["rm", &name]).await;
-    output(&["rmi", &name]).await;
-    is_good.then_some(()).ok_or_else(failed)
+    Ok(())
+}
+
+async fn copy(
+    session: &Session,
+    imports: &[Import],
+    replacement: &Replacement,
+) -> Result<Vec<Replaced>, CliError> {
+    let packer = &Packer::load(&session.client).await?;
+    let fill = |index: usize, copy| async move {
+        if let Some(Import { volume, .. }) = imports.get(index) {
+            print::note(&format!("Copying the volume {volume}..."));
+            packer.copy(&session.client, volume, &format!("pv/{copy}")).await?;
+        }
+        Ok::<_, CliError>(())
+    };
+    let copied = Box::pin(session.replace_data(replacement, fill)).await;
+    packer.remove().await;
+    Ok(copied?.1)
 }

@@ -66,8 +66,8 @@ pub(super) async fn prepare(
     if sites(&steps).next().is_none() {
         return Ok(None);
     }
-    let orphans_of = args.remove_orphans.then(|| text::label(&project.id.name));
-    check_hosts(cluster, &steps, orphans_of).await?;
+    let removes_orphans = args.remove_orphans || project.is_on("COMPOSE_REMOVE_ORPHANS");
+    check_hosts(cluster, &steps, project, removes_orphans).await?;
     let inputs = inputs(cluster).await?;
     check_refused(&inputs, &steps, &cluster.namespace)?;
     target.has_own_acme = json::flag(&inputs, "/acme/ownDirectory");
@@ -152,13 +152,18 @@ fn check_refused(
 async fn check_hosts(
     cluster: &Cluster,
     steps: &[OrderedService],
-    orphans_of: Option<String>,
+    project: &Project,
+    removes_orphans: bool,
 ) -> Result<(), CliError> {
-    let others =
-        orphans_of.map(|project| ListOptions::labels(format!("{}!={project}", marks::LABEL)));
     let mut taken = std::collections::BTreeMap::new();
-    let all =
-        cluster.list(Kind::Ingress, Some(&cluster.namespace), &others.unwrap_or_default()).await?;
+    let mut all =
+        cluster.list(Kind::Ingress, Some(&cluster.namespace), &ListOptions::default()).await?;
+    let label = text::label(&project.id.name);
+    let is_orphan = |ingress: &Value| {
+        marks::label(ingress, marks::LABEL) == Some(&label)
+            && view::service_of(ingress).is_some_and(|service| !project.defines(&service))
+    };
+    all.retain(|ingress| !removes_orphans || marks::label(ingress, marks::LABEL) != Some(&label));
     let is_own = |ingress: &Value| {
         let mut routes = steps.iter().map(|step| &step.unit.route);
         let name = json::name(ingress);
@@ -173,8 +178,15 @@ async fn check_hosts(
     for site in sites(steps) {
         for host in &site.hosts {
             if let Some(other) = taken.insert(host, &site.name) {
+                let is_renamed =
+                    all.iter().any(|ingress| json::name(ingress) == other && is_orphan(ingress));
+                let remedy = if is_renamed {
+                    "--remove-orphans replaces that service once the new one answers"
+                } else {
+                    "delete that, or choose another host name"
+                };
                 return Err(CliError::Usage(format!(
-                    "{host} already leads to ingress/{other}; delete that, or choose another host name"
+                    "{host} already leads to ingress/{other}; {remedy}"
                 )));
             }
         }

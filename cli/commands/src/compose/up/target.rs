@@ -42,7 +42,8 @@ pub(super) fn of(
         });
         Service { name: name.clone(), objects, after: after.collect(), role }
     };
-    Target { shared, services: conversion.steps.iter().map(service).collect(), ..Target::default() }
+    let services = conversion.steps.iter().map(service).collect();
+    Target { shared, services, moves: conversion.moves.clone(), ..Target::default() }
 }
 
 /// Adds the file and the line to the error of an object that the server has refused.

@@ -4,10 +4,10 @@
 use serde_json::Value;
 use skiff_api::Kind;
 use skiff_engine::policy::anonymous;
-use skiff_engine::policy::release::Source;
 use skiff_operations::objects::write::Reach;
 use skiff_operations::release::Service;
 use skiff_operations::release::view::Template;
+use skiff_records::release::Source;
 
 use super::images::Images;
 use super::{Request, missing_namespace};

@@ -1,40 +1,17 @@
-//! Findings about backup schedules and restores. Never quotes a hook's output.
+//! Findings about backup schedules. Never quotes a hook's output.
 
-use std::time::Duration;
-
+use skiff_api::Millis;
 use skiff_api::finding::{Cause, Finding, Reference};
-use skiff_api::{Key, Millis};
 use skiff_engine::State;
-use skiff_engine::policy::backup::{self, RestoreRecord, Run, Stored};
+use skiff_engine::policy::backup::{self, Run, Stored};
 
 use super::storage::{LATENESS, describe_last};
 use crate::problem::warning;
 use crate::text::listed;
 
-/// How long a restore may take from its last copy to the switch.
-const SWITCH_MAX: Duration = Duration::from_secs(15);
-
 pub(super) fn find(state: &State, now: Millis) -> Vec<Finding> {
     let schedules = backup::schedules(state);
-    let of_schedules = schedules.iter().filter_map(|stored| check(stored, now));
-    let of_restores = backup::restores(state, now)
-        .filter_map(|(key, record)| interrupted(key, &record.ok()?, now));
-    of_schedules.chain(of_restores).collect()
-}
-
-/// A restore that has copied data, and may have written the backup's objects, but has not switched the claims.
-fn interrupted(key: &Key, record: &RestoreRecord, now: Millis) -> Option<Finding> {
-    let updated = Millis::parse(&record.updated)?;
-    let evidence = format!(
-        "The restore of {} has stopped before it switched the claims, so the backup's code may run on the present data.",
-        record.subject
-    );
-    let remedy = "Run the same `skiff backup restore` again.".to_owned();
-    let is_idle = record.copy.is_none() && now.since(updated) > SWITCH_MAX;
-    (is_idle && !record.staged.is_empty()).then(|| Finding {
-        since: Some(updated.rfc3339()),
-        ..warning(Cause::RestoreUnfinished, key.into(), &evidence, remedy)
-    })
+    schedules.iter().filter_map(|stored| check(stored, now)).collect()
 }
 
 fn check(stored: &Stored, now: Millis) -> Option<Finding> {
@@ -99,26 +76,6 @@ mod tests {
     use skiff_api::{Object, Revision};
 
     use super::*;
-
-    #[test]
-    fn a_restore_that_rests_before_its_switch_is_a_finding() {
-        let cases = [
-            ("killed", true, None, 20, true),
-            ("about to switch", true, None, 5, false),
-            ("copying another claim", true, Some("pv"), 20, false),
-            ("nothing is copied", false, None, 20, false),
-        ];
-        for (case, is_staged, copy, seconds, expected) in cases {
-            let record = RestoreRecord {
-                updated: Millis(0).rfc3339(),
-                copy: copy.map(str::to_owned),
-                staged: is_staged.then(Default::default).into_iter().collect(),
-                ..RestoreRecord::default()
-            };
-            let found = interrupted(&backup::schedule_key("r"), &record, Millis(seconds * 1000));
-            assert_eq!(found.is_some(), expected, "{case}");
-        }
-    }
 
     #[test]
     fn an_append_only_repository_is_a_finding_if_backups_should_expire() {

@@ -3,6 +3,7 @@
 //! claim's volume.
 
 pub mod exchange;
+pub mod staging;
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use skiff_objects::{
     AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, WorkloadSpec,
 };
 
-use crate::admit::deletion::{self, DeletionMode};
+use self::exchange::{Exchange, Pods};
 use crate::controllers::controller_key;
 use crate::controllers::storage::replication::operations::check_node;
 use crate::controllers::storage::tasks::DataLocation;
@@ -59,7 +60,7 @@ pub fn decide(
     let writes = match step {
         Step::Reserve { node, purpose } => subject.reserve(node.as_deref(), *purpose, stamper)?,
         Step::Record { place, taken } => subject.record(place, taken, stamper)?,
-        Step::Switch(copy) => subject.switch(copy, stamper)?,
+        Step::Switch(copy) => subject.switch(copy, stamper)?.into_iter().collect(),
         Step::Discard(copy) => subject.discard(copy, stamper)?,
     };
     Ok(subject.group(writes))
@@ -73,12 +74,8 @@ pub(crate) fn reserve_conversion(
     stamper: &mut Stamper,
 ) -> Result<Write, String> {
     let subject = CopiedClaim::read(state, claim)?;
-    subject.check_unused(Purpose::Move)?;
-    let used = subject.volume.and_then(|volume| volume::used(&volume.to_value()));
-    if used.map(i64::unsigned_abs) > Some(replicated::image_bytes(&subject.claim.to_value())) {
-        return Err("the claim holds more than it requests, and the size of a replicated volume is enforced; raise its storage request first".into());
-    }
-    Ok(subject.group(subject.reserve_replicated(node, Purpose::Move, stamper)?))
+    check_unused(state, claim, Purpose::Move)?;
+    Ok(subject.group(writes(subject.draft_conversion(node, stamper)?)))
 }
 
 /// Deletes the PersistentVolume of a copy, which also deletes its directory on the node.
@@ -97,10 +94,10 @@ fn has_expired(copy: &Object, now: Millis) -> bool {
         && Millis::parse(annotation(&copy.to_value(), COPYING_AT)).is_none_or(is_old)
 }
 
-/// Whether a volume is an expired, incomplete backup. Copies for a move or restore are never treated as abandoned:
-/// after a cluster restore, they may hold the claim's data.
+/// Whether a volume is an expired, incomplete backup or staged copy. Other copies for a move or restore are never treated
+/// as abandoned: after a cluster restore, they may hold the claim's data.
 pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
-    has_expired(copy, now) && is_incomplete(copy, Purpose::Backup)
+    has_expired(copy, now) && (is_incomplete(copy, Purpose::Backup) || staging::is_staged(copy))
 }
 
 /// If a volume's last backup is gone, updates its annotations to refer to the newest remaining backup.
@@ -150,6 +147,23 @@ fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     }
 }
 
+/// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because a restore keeps the old directory that
+/// those pods use. Neither do the pods that wait for the restore.
+fn check_unused(state: &State, claim: &Key, purpose: Purpose) -> Result<(), String> {
+    let volume = state.get(claim).and_then(|claim| bound_volume(state, &claim.to_value()));
+    let volume = volume.map(Object::to_value).unwrap_or_default();
+    let blocks = |(pod, node): &(&Object, &str)| {
+        purpose == Purpose::Move
+            || !(is_lost(state, node) || awaits_restore(&pod.to_value(), &volume))
+    };
+    match active_users(state, claim).find(blocks) {
+        Some((pod, _)) => {
+            Err(format!("pod {} uses the claim; {}", pod.key().name, how_to_stop(state, pod)))
+        }
+        None => Ok(()),
+    }
+}
+
 impl<'a> CopiedClaim<'a> {
     fn read(state: &'a State, claim: &Key) -> Result<Self, String> {
         let claim =
@@ -189,24 +203,6 @@ impl<'a> CopiedClaim<'a> {
             .ok_or_else(|| format!("PersistentVolume {name} is not a copy of this claim's data"))
     }
 
-    /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because a restore keeps the old
-    /// directory that those pods use. Neither do the pods that wait for the restore.
-    fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
-        let volume = self.volume.map(Object::to_value).unwrap_or_default();
-        let blocks = |(pod, node): &(&Object, &str)| {
-            purpose == Purpose::Move
-                || !(is_lost(self.state, node) || awaits_restore(&pod.to_value(), &volume))
-        };
-        match active_users(self.state, self.claim.key()).find(blocks) {
-            Some((pod, _)) => Err(format!(
-                "pod {} uses the claim; {}",
-                pod.key().name,
-                how_to_stop(self.state, pod)
-            )),
-            None => Ok(()),
-        }
-    }
-
     fn reserve(
         &self,
         node: Option<&str>,
@@ -214,17 +210,18 @@ impl<'a> CopiedClaim<'a> {
         stamper: &mut Stamper,
     ) -> Result<Vec<Write>, String> {
         if purpose != Purpose::Backup {
-            self.check_unused(purpose)?;
+            check_unused(self.state, self.claim.key(), purpose)?;
         }
-        self.reserve_unchecked(node, purpose, stamper)
+        self.draft_copy(node, purpose, stamper).map(writes)
     }
 
-    fn reserve_unchecked(
+    /// Drafts the PersistentVolume of a copy, and the change to the claim.
+    fn draft_copy(
         &self,
         node: Option<&str>,
         purpose: Purpose,
         stamper: &mut Stamper,
-    ) -> Result<Vec<Write>, String> {
+    ) -> Result<[Draft; 2], String> {
         let volume = self.volume.map(Object::to_value).unwrap_or_default();
         let is_replicated = match self.volume {
             Some(_) => Record::of(&volume).is_some(),
@@ -232,7 +229,7 @@ impl<'a> CopiedClaim<'a> {
         };
         match purpose {
             Purpose::Restore if is_replicated => {
-                return self.reserve_replicated(node, purpose, stamper);
+                return self.draft_replicated(node, purpose, stamper);
             }
             Purpose::Move if is_replicated => {
                 return Err("moving a replicated volume needs a newer `skiff` client".into());
@@ -258,15 +255,27 @@ impl<'a> CopiedClaim<'a> {
                 self.claim.key().name
             ));
         }
-        Ok(writes(self.new_copy(node, purpose, stamper)))
+        Ok(self.new_copy(node, purpose, stamper))
     }
 
-    fn reserve_replicated(
+    fn draft_conversion(
+        &self,
+        node: Option<&str>,
+        stamper: &mut Stamper,
+    ) -> Result<[Draft; 2], String> {
+        let used = self.volume.and_then(|volume| volume::used(&volume.to_value()));
+        if used.map(i64::unsigned_abs) > Some(replicated::image_bytes(&self.claim.to_value())) {
+            return Err("the claim holds more than it requests, and the size of a replicated volume is enforced; raise its storage request first".into());
+        }
+        self.draft_replicated(node, Purpose::Move, stamper)
+    }
+
+    fn draft_replicated(
         &self,
         node: Option<&str>,
         purpose: Purpose,
         stamper: &mut Stamper,
-    ) -> Result<Vec<Write>, String> {
+    ) -> Result<[Draft; 2], String> {
         replicated::mode_refusal(&self.claim.parse()).map_or(Ok(()), Err)?;
         let data = self.volume.and_then(|volume| DataLocation::of(&volume.to_value()));
         let own = data.as_ref().map(|data| data.node.as_str());
@@ -280,10 +289,9 @@ impl<'a> CopiedClaim<'a> {
         if purpose == Purpose::Restore {
             replicated::add_restore_margin(&mut copy.value);
         }
-        Ok(writes([copy, claim]))
+        Ok([copy, claim])
     }
 
-    /// Drafts the PersistentVolume of a copy on `node`, and the change to the claim.
     fn new_copy(&self, node: &str, purpose: Purpose, stamper: &mut Stamper) -> [Draft; 2] {
         let name = format!("pvc-{}", stamper.uid());
         let mut claim = Draft::of(self.claim);
@@ -339,29 +347,21 @@ impl<'a> CopiedClaim<'a> {
         Ok([writes([copy, volume]), deletions].concat())
     }
 
-    fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
-        let copy = Draft::of(self.copy(name)?);
-        if !annotation(&copy.value, TAKEN).is_empty() {
+    /// The exchange of this claim alone, which no pod may use.
+    fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Option<Write>, String> {
+        let copy = self.copy(name)?;
+        if !volume::is_incomplete(&copy.to_value()) {
             return Err(format!("the data has already been copied to PersistentVolume {name}"));
         }
-        let is_move = annotation(&copy.value, PURPOSE) == "Move";
-        self.check_unused(if is_move { Purpose::Move } else { Purpose::Restore })?;
-        if is_move && annotation(&self.claim.to_value(), MOVING) != name {
-            return Err("a pod used the claim during the copy, so the move was cancelled".into());
-        }
-        let mut writes = self.take_data(copy, stamper.at());
-        let lost = active_users(self.state, self.claim.key());
-        // Force-delete the pods that wait, or are on lost nodes, which cannot confirm termination. They would keep
-        // their replacements from using the claim.
-        writes.extend(lost.filter_map(|(pod, _)| {
-            deletion::delete(self.state, pod, DeletionMode::Immediate, None, stamper)
-        }));
-        Ok(writes)
+        let exchange = Exchange::of_claim(self.claim.key(), copy, Pods::Refuse);
+        let (write, _) = exchange.decide(self.state, stamper).map_err(|error| error.to_string())?;
+        Ok(write)
     }
 
     /// Gives the claim the data of a copy, and the copy the claim's.
     fn take_data(&self, mut copy: Draft, now: Millis) -> Vec<Write> {
         let is_move = annotation(&copy.value, PURPOSE) == "Move";
+        copy.annotate(staging::STAGED, None);
         let mut claim = Draft::of(self.claim);
         claim.annotate(MOVING, None);
         claim.annotate(SELECTED_NODE, volume::node(&copy.value));

@@ -14,8 +14,8 @@ use skiff_objects::{
     AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim, settings,
 };
 
-pub(super) use self::restore::is_claim_name;
 use self::restore::restore;
+pub(super) use self::restore::{is_claim_name, replace_data};
 use super::tasks::{DataLocation, is_disposable};
 use crate::object::edit::entry;
 use crate::object::event::{self, Note, Severity};
@@ -225,7 +225,7 @@ pub fn decide(
 }
 
 /// The named volume, if its data is no other volume's and no claim's.
-fn unclaimed<'a>(state: &'a State, name: &str) -> Result<&'a Object, String> {
+pub(super) fn unclaimed<'a>(state: &'a State, name: &str) -> Result<&'a Object, String> {
     let found = state.get(&Key::cluster(Kind::PersistentVolume, name));
     let found =
         found.ok_or_else(|| format!("pv/{name} does not exist; see `skiff volume ls -A`"))?;

@@ -87,17 +87,24 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
 /// Scales down the ReplicaSets of a Deployment's earlier templates, so that only its present one gets new pods. Other
 /// workloads have none.
 pub(crate) fn stop_old_versions(state: &State, workload: &Object) -> Vec<Write> {
-    let mut unwritten = Reconciliation::default();
-    let rollout = Some(workload)
-        .filter(|object| object.kind() == Kind::Deployment)
-        .and_then(|object| Rollout::read(state, object, &mut unwritten))
-        .filter(|rollout| !rollout.is_paused());
-    let old = rollout.into_iter().flat_map(|rollout| rollout.old);
+    if workload.kind() != Kind::Deployment {
+        return Vec::new();
+    }
+    let old: Vec<_> = if workload.meta().deletion.is_some() {
+        let sets = state.list(Kind::ReplicaSet, Some(&workload.key().namespace));
+        sets.filter(|set| controller_key(set, Kind::Deployment).as_ref() == Some(workload.key()))
+            .map(Draft::of)
+            .collect()
+    } else {
+        let rollout = Rollout::read(state, workload, &mut Reconciliation::default());
+        let rollout = rollout.filter(|rollout| !rollout.is_paused());
+        rollout.into_iter().flat_map(|rollout| rollout.old).map(|set| set.draft).collect()
+    };
     let stop = |mut draft: Draft| {
         entry(&mut draft.value, "spec").insert("replicas".into(), 0.into());
         draft.write()
     };
-    old.filter_map(|set| stop(set.draft)).collect()
+    old.into_iter().filter_map(stop).collect()
 }
 
 #[cfg(test)]

@@ -151,11 +151,6 @@ pub struct RestoreRecord {
     pub nodes: BTreeMap<String, String>,
     /// The UIDs of the claims that have their data.
     pub filled: BTreeSet<String>,
-    /// The PersistentVolume that is being filled.
-    pub copy: Option<String>,
-    /// The filled PersistentVolumes that wait for the exchange, by the UID of their claim.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub staged: BTreeMap<String, String>,
 }
 
 impl RestoreRecord {

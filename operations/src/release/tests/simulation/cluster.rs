@@ -1,4 +1,4 @@
-//! The simulated cluster: the engine's state, admission and controllers, with a model of the nodes, the lease and the data.
+//! The simulated cluster: the engine's state, admission and controllers, with the project and its lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +9,17 @@ use skiff_engine::admit::ownership::Writer;
 use skiff_engine::admit::{DeleteOptions, Propagation};
 use skiff_engine::controllers::controllers;
 use skiff_engine::controllers::driver::Pass;
-use skiff_engine::object::condition::{self, Condition};
 use skiff_engine::object::patch::{self, Dialect};
 use skiff_engine::policy::backup::release_points::{Points, ReleaseId, ReleasePoint};
-use skiff_engine::policy::release::{self, COMPOSE_PROJECT, LEASE_DURATION, Record};
+use skiff_engine::policy::volume::{SELECTED_NODE, first_class};
 use skiff_engine::rbac::{MASTERS, Subject};
 use skiff_engine::write::{self, Operation};
-use skiff_engine::{Draft, Stamp, Stamper, State, Write};
-use skiff_objects::Pod;
+use skiff_engine::{Draft, Fork, Stamp, Stamper, State, Write};
+use skiff_records::lease::{LEASE_DURATION, LeaseId};
+use skiff_records::release::{self, COMPOSE_PROJECT, Record};
+use skiff_records::request::Request;
 
+use super::data::{Backup, Disk};
 use super::invariants;
 use crate::objects::write::{Desired, Form};
 use crate::release::snapshot::Snapshot;
@@ -26,7 +28,8 @@ use crate::release::view::Template;
 use crate::release::{Basis, Role, SERVICE_KINDS, Service, Stored, Target};
 
 pub(super) const PROJECT: &str = "app";
-const CONTROLLERS: [&str; 3] = ["deployment", "replica_set", "garbage"];
+const CONTROLLERS: [&str; 6] =
+    ["deployment", "replica_set", "garbage", "hold", "volume", "volume_claim"];
 
 /// What a version does. Its image's name ends in this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +57,10 @@ pub(super) struct History {
     pub(super) successes: BTreeMap<u32, u64>,
     /// The point that the first migration since the last good release has had.
     pub(super) clean_point: Option<ReleaseId>,
+    /// The image that an exchange has named, until a command changes a workload again.
+    pub(super) exchanged_image: Option<String>,
+    /// Whether a restore has changed workloads outside a release.
+    pub(super) has_restored: bool,
 }
 
 pub(super) struct Cluster {
@@ -61,18 +68,19 @@ pub(super) struct Cluster {
     pub(super) state: State,
     pub(super) now: Millis,
     seed: u64,
-    /// The command that has the lease, and its last renewal.
-    pub(super) lease: Option<(u32, Millis)>,
-    /// The claim's data: the images of the migrations that have changed it.
-    pub(super) data: Vec<String>,
+    /// While an exchange is prepared, what its writes have changed.
+    pub(super) fork: Option<Fork>,
+    /// The content of each directory on the node.
+    pub(super) disks: BTreeMap<String, Disk>,
+    pub(super) backup: Option<Backup>,
     pub(super) points: Points,
     /// The data of the point before each release.
-    pub(super) saved: BTreeMap<u32, Vec<String>>,
+    pub(super) saved: BTreeMap<u32, Disk>,
     pub(super) snapshots: BTreeMap<String, Vec<u8>>,
     pub(super) disk_is_short: bool,
     pub(super) history: History,
-    /// When each pod has started, by its UID.
-    starts: BTreeMap<String, Millis>,
+    /// When each pod has started, and the directory that it has mounted then, by its UID.
+    pub(super) starts: BTreeMap<String, (Millis, String)>,
     last_command: Millis,
 }
 
@@ -80,7 +88,7 @@ pub(super) fn image_of(pod: &Value) -> String {
     Template::of(pod).image().name
 }
 
-fn has(image: &str, behaviour: Behaviour) -> bool {
+pub(super) fn has(image: &str, behaviour: Behaviour) -> bool {
     image.ends_with(&format!("{behaviour:?}"))
 }
 
@@ -97,6 +105,11 @@ fn deployment(name: &str, pod: Value, starts_first: bool) -> Desired {
     manifest(Kind::Deployment, name, spec)
 }
 
+pub(super) fn lease_of(command: u32) -> LeaseId {
+    let name = release::key(Kind::Lease, NAMESPACE, PROJECT).name.to_string();
+    LeaseId { namespace: NAMESPACE.into(), name, holder: command.to_string() }
+}
+
 impl Cluster {
     pub(super) fn new(shape: Shape) -> Self {
         let now = Millis(1_800_000_000_000);
@@ -105,8 +118,9 @@ impl Cluster {
             state: State::default(),
             now,
             seed: 0,
-            lease: None,
-            data: Vec::new(),
+            fork: None,
+            disks: BTreeMap::new(),
+            backup: None,
             points: Points::default(),
             saved: BTreeMap::new(),
             snapshots: BTreeMap::new(),
@@ -121,7 +135,14 @@ impl Cluster {
         let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
         let mut claim = manifest(Kind::PersistentVolumeClaim, "data", claim);
         claim.value["metadata"]["labels"] = json!({COMPOSE_PROJECT: PROJECT});
+        claim.value["metadata"]["annotations"] = json!({SELECTED_NODE: "n1"});
+        let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+        let mut stamper = cluster.stamper();
+        let node = Draft::new(Kind::Node, "", "n1", &mut stamper).with("status", ready);
+        let class = first_class(&cluster.state, &mut stamper).unwrap();
+        cluster.apply(vec![node.create(), class]);
         cluster.write(&claim);
+        cluster.run_controllers();
         cluster.points = Points::of(&cluster.state, NAMESPACE, PROJECT).unwrap().unwrap();
         cluster
     }
@@ -162,13 +183,16 @@ impl Cluster {
         Target { services: services.into(), ..Target::default() }
     }
 
-    fn stamper(&mut self) -> Stamper {
+    pub(super) fn stamper(&mut self) -> Stamper {
         self.seed += 1;
         Stamper::new(self.now, self.seed)
     }
 
-    fn apply(&mut self, writes: Vec<Write>) {
+    pub(super) fn apply(&mut self, writes: Vec<Write>) {
         if !writes.is_empty() {
+            if let Some(fork) = &mut self.fork {
+                fork.apply(writes.clone());
+            }
             drop(self.state.apply(&skiff_engine::Command { term: 1, at: self.now, writes }));
         }
     }
@@ -199,14 +223,19 @@ impl Cluster {
 
     pub(super) fn write(&mut self, wanted: &Desired) {
         let live = self.get(&wanted.key);
-        let Some(request) = wanted.request(live.as_ref()) else {
-            return;
-        };
+        wanted.request(live.as_ref()).iter().for_each(|request| self.send(request));
+    }
+
+    pub(super) fn send(&mut self, request: &Request) {
+        let path = request.path.split('?').next().unwrap();
+        let mut parts = path.split('/').skip_while(|part| *part != NAMESPACE).skip(1);
+        let kind = Kind::by_alias(parts.next().unwrap()).unwrap();
+        let key = Key::new(kind, NAMESPACE, parts.next().unwrap_or_default());
         let body = serde_json::from_str(&request.body).unwrap();
-        if live.is_some() {
-            self.patch(&wanted.key, Dialect::Strategic, body);
-        } else {
-            self.admit(wanted.key.kind, Operation::Create(NAMESPACE, body));
+        match request.method.as_str() {
+            "POST" => self.admit(kind, Operation::Create(NAMESPACE, body)),
+            "PATCH" => self.patch(&key, Dialect::Strategic, body),
+            _ => self.delete(&key),
         }
     }
 
@@ -253,7 +282,10 @@ impl Cluster {
         if let Some(current) = record.current()
             && !self.history.successes.contains_key(&current.number)
         {
-            self.history.successes.insert(current.number, self.state.revision().0);
+            let is_adopted = current.action == release::Action::Adopted;
+            self.history
+                .successes
+                .insert(current.number, if is_adopted { 0 } else { self.state.revision().0 });
             self.history.clean_point = None;
         }
     }
@@ -273,33 +305,51 @@ impl Cluster {
     pub(super) fn save_point(&mut self, before: ReleaseId) -> ReleasePoint {
         let point = ReleasePoint { before, time: self.now.rfc3339(), ..ReleasePoint::default() };
         self.points.items.push(point.clone());
-        self.saved.insert(before.number, self.data.clone());
+        self.saved.insert(before.number, self.data().clone());
         point
     }
 
     pub(super) fn is_held(&self) -> bool {
-        self.lease.is_some_and(|(_, renewed)| self.now.since(renewed) < LEASE_DURATION)
+        skiff_engine::policy::release::is_held(&self.state, &lease_of(0).key(), self.now)
     }
 
+    pub(super) fn has_lease(&self, command: u32) -> bool {
+        skiff_engine::policy::release::lease_of(&self.state, &lease_of(command)).is_some()
+    }
+
+    /// Renews a command's lease, or replaces another's.
     pub(super) fn renew_lease(&mut self, command: u32) {
-        self.lease = Some((command, self.now));
+        let id = lease_of(command);
+        if !self.has_lease(command) {
+            self.free_lease();
+        }
+        let mut stamper = self.stamper();
+        let new = || Draft::new(Kind::Lease, NAMESPACE, &id.name, &mut stamper);
+        let lease = self.state.get(&id.key()).map_or_else(new, Draft::of);
+        let spec = json!({"holderIdentity": id.holder, "renewTime": self.now.rfc3339_micro()});
+        self.apply(lease.with("spec", spec).write().into_iter().collect());
         self.last_command = self.now;
+    }
+
+    pub(super) fn free_lease(&mut self) {
+        let removal = self.state.get(&lease_of(0).key()).map(Write::remove);
+        self.apply(removal.into_iter().collect());
     }
 
     /// Whether the last command's pods have had time to start.
     pub(super) fn is_quiet(&self) -> bool {
-        !self.is_held() && self.now.since(self.last_command) > Duration::from_secs(4)
+        let lease = if self.state.get(&lease_of(0).key()).is_some() {
+            LEASE_DURATION
+        } else {
+            Duration::ZERO
+        };
+        self.now.since(self.last_command) > lease + Duration::from_secs(4)
     }
 
     pub(super) fn pass_second(&mut self) {
         self.now = self.now.after(Duration::from_secs(1));
         self.run_controllers();
-        let pods: Vec<_> = self.state.list(Kind::Pod, Some(NAMESPACE)).cloned().collect();
-        for pod in &pods {
-            let is_deleted = pod.meta().deletion.is_some();
-            let write = if is_deleted { Some(Write::remove(pod)) } else { self.run_pod(pod) };
-            self.apply(write.into_iter().collect());
-        }
+        self.run_pods();
         self.run_controllers();
         if !self.is_held() && self.disk_is_short {
             self.points.make_room(&self.state, self.now);
@@ -321,45 +371,5 @@ impl Cluster {
                 return;
             }
         }
-    }
-
-    /// Acts as the pod's node for one second.
-    fn run_pod(&mut self, pod: &Object) -> Option<Write> {
-        let mut draft = Draft::of(pod);
-        let image = image_of(&draft.value);
-        let is_migration = &*pod.key().name == "migrate";
-        let uid = pod.meta().uid.as_str();
-        if !self.starts.contains_key(uid) {
-            self.starts.insert(uid.to_owned(), self.now);
-            if is_migration {
-                invariants::migration_starts(self, &image);
-                self.data.push(image.clone());
-            }
-        }
-        let age = self.now.since(self.starts[uid]).as_secs();
-        let duration = if has(&image, Behaviour::SlowMigration) { 40 } else { 2 };
-        let (phase, state, restarts) = if is_migration && age >= duration {
-            (
-                if has(&image, Behaviour::BadMigration) { "Failed" } else { "Succeeded" },
-                "terminated",
-                0,
-            )
-        } else if !is_migration && has(&image, Behaviour::NoBoot) && age > 0 {
-            ("Running", "waiting", (age / 2).min(3))
-        } else {
-            ("Running", "running", 0)
-        };
-        let is_ready = state == "running" && age > 0;
-        draft.value["spec"]["nodeName"] = json!("n1");
-        let status = Pod::of_mut(&mut draft.value).status_mut();
-        status.set_phase(phase);
-        let ready = if is_ready { "True" } else { "False" };
-        condition::set(
-            status,
-            &Condition { kind: "Ready", status: ready, reason: "", message: "" },
-            self.now,
-        );
-        draft.value["status"]["containerStatuses"] = json!([{"name": "c", "ready": is_ready, "restartCount": restarts, "state": {state: {}}}]);
-        draft.write()
     }
 }

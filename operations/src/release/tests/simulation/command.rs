@@ -8,18 +8,21 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use skiff_api::{Kind, Millis};
 use skiff_engine::object::patch::Dialect;
-use skiff_engine::policy::release::Release;
 use skiff_node_contract::answer::Grade;
 use skiff_objects::{AnyObject as _, Pod};
+use skiff_records::points::CopyContents;
+use skiff_records::release::Release;
 
-use super::cluster::{Behaviour, Cluster, PROJECT};
+use super::cluster::{Behaviour, Cluster, PROJECT, image_of, lease_of};
 use super::invariants::{self, Promise};
+use super::replacing::{Replacing, Turn, new_data};
 use crate::Error;
 use crate::data::DataFailure;
+use crate::data::replace::{Pods, Replacement};
 use crate::release::ledger::Ledger;
 use crate::release::machine::{Action, Facts, Machine as _, Next};
 use crate::release::observe::Observed;
-use crate::release::opening::Opening;
+use crate::release::opening::{Opening, Purpose};
 use crate::release::releasing::{Data, Releasing};
 use crate::release::returning::Returning;
 use crate::release::tests::NAMESPACE;
@@ -41,11 +44,18 @@ pub(super) enum Task {
     RollbackWithData,
     /// Of the last command, as with a shared kubeconfig.
     Undo,
+    /// Of the last backup, with its code.
+    Restore,
+    /// Of other data, without code.
+    Import,
+    /// Copies the claim's own data, under a hold.
+    Convert,
 }
 
 enum Work {
     Deploy(Box<Releasing>),
     Return(Box<Returning>),
+    Replace(Box<Replacing>),
 }
 
 enum Stage {
@@ -66,6 +76,9 @@ pub(super) struct Command {
     last: Result<(), Error>,
     /// The cluster's revision when the user started it.
     began: u64,
+    purpose: Purpose,
+    /// The copy that a rollback has staged.
+    staged: Option<CopyContents>,
     stalled_until: Millis,
 }
 
@@ -82,15 +95,17 @@ const fn changes_services(action: &Action) -> bool {
 
 /// What the command line plans without the lease. `None` if it refuses, or has nothing to do.
 fn plan_return(task: Task, cluster: &Cluster) -> Option<(Decision, Promise)> {
-    let basis = cluster.basis();
+    let mut basis = cluster.basis();
+    basis.adopt("releases.app", Release::default());
     let mut choice = None;
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other tasks do not return")]
     let goal = match task {
         Task::Undo => Goal::Before(basis.record.items.last()?.number),
         Task::RollbackWithData => {
             choice = back_with_data::choose(&basis.record, &cluster.points.items, None, None).ok();
             Goal::Number(choice?.to)
         }
-        Task::Rollback | Task::Deploy { .. } => Goal::Previous,
+        _ => Goal::Previous,
     };
     let mut decision = Decision::new(&basis, goal).ok()?;
     decision.data = choice;
@@ -105,12 +120,20 @@ fn plan_return(task: Task, cluster: &Cluster) -> Option<(Decision, Promise)> {
 
 impl Command {
     pub(super) fn plan(id: u32, task: Task, cluster: &Cluster) -> Option<Self> {
+        let mut purpose = Purpose::Return;
         let (work, promise) = if let Task::Deploy { version, behaviour } = task {
             let image = format!("app:{version}-{behaviour:?}");
+            purpose = Purpose::Release(Intent::default());
             let options =
                 Options { checks_answers: true, takes_point: true, ..Options::returning(TIMEOUT) };
             let releasing = Releasing::new(Arc::new(cluster.target(&image)), options, Data::Keep);
             (Work::Deploy(Box::new(releasing)), Promise { image: Some(image), data: None })
+        } else if matches!(task, Task::Restore | Task::Import | Task::Convert) {
+            purpose = Purpose::Data { seen: cluster.record().last_effective() };
+            (
+                Work::Replace(Box::new(Replacing::new(id, task, cluster)?)),
+                Promise { image: None, data: None },
+            )
         } else {
             let (decision, promise) = plan_return(task, cluster)?;
             (
@@ -133,12 +156,14 @@ impl Command {
             actions: VecDeque::new(),
             last: Ok(()),
             began: cluster.state.revision().0,
+            purpose,
+            staged: None,
             stalled_until: cluster.now,
         })
     }
 
     fn has_lease(&self, cluster: &Cluster) -> bool {
-        cluster.lease.is_some_and(|(holder, _)| holder == self.id)
+        cluster.has_lease(self.id)
     }
 
     /// Works for one second. Returns whether it is still alive.
@@ -153,17 +178,30 @@ impl Command {
             cluster.renew_lease(self.id);
         }
         loop {
-            let Some(action) = self.actions.pop_front() else {
-                if self.decide(cluster) {
+            let has_written =
+                if let (Stage::Work, Work::Replace(replacing)) = (&self.stage, &mut self.work) {
+                    match replacing.step(cluster, self.began) {
+                        Turn::Wrote => true,
+                        Turn::Waits => return true,
+                        Turn::Ended => {
+                            self.stage = Stage::Close;
+                            continue;
+                        }
+                    }
+                } else if let Some(action) = self.actions.pop_front() {
+                    let is_write = is_write(&action);
+                    if !self.attempt(action, cluster) {
+                        return true;
+                    }
+                    is_write
+                } else if self.decide(cluster) {
                     continue;
-                }
-                return false;
-            };
-            let has_written = is_write(&action);
-            if !self.attempt(action, cluster) {
-                return true;
-            }
-            match random.random_range(0..60) {
+                } else {
+                    return false;
+                };
+            // A replacement has few writes, so each is interrupted more often.
+            let odds = if matches!(self.work, Work::Replace(_)) { 14 } else { 60 };
+            match random.random_range(0..odds) {
                 0 if has_written => {
                     println!("command {} is killed", self.id);
                     return false;
@@ -187,8 +225,7 @@ impl Command {
         cluster.renew_lease(self.id);
         self.ledger.release.namespace = NAMESPACE.into();
         self.ledger.release.revision = cluster.state.revision().0;
-        let intent = matches!(self.work, Work::Deploy(_)).then(Intent::default);
-        self.stage = Stage::Open(Opening::new(intent, cluster.now.after(WAIT)));
+        self.stage = Stage::Open(Opening::new(self.purpose.clone(), cluster.now.after(WAIT)));
         true
     }
 
@@ -215,9 +252,9 @@ impl Command {
             (Stage::Work, Work::Return(machine)) => {
                 machine.next(&mut self.ledger, &self.facts, last)
             }
-            (Stage::AwaitLease | Stage::Close, _) => {
+            (Stage::AwaitLease | Stage::Close, _) | (_, Work::Replace(_)) => {
                 if self.has_lease(cluster) {
-                    cluster.lease = None;
+                    cluster.free_lease();
                 }
                 return false;
             }
@@ -250,6 +287,10 @@ impl Command {
             if changes_services(&action) && matches!(self.work, Work::Return(_)) {
                 invariants::undoes_nothing_newer(cluster, self.began);
             }
+            if matches!(&action, Action::Write(wanted) if Some(image_of(&wanted.value)) != cluster.history.exchanged_image)
+            {
+                cluster.history.exchanged_image = None;
+            }
             self.perform(action, cluster)
         };
         result.unwrap_or_else(|error| {
@@ -261,6 +302,7 @@ impl Command {
         })
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each action")]
     fn perform(&mut self, action: Action, cluster: &mut Cluster) -> Result<bool, Error> {
         let facts = &mut self.facts;
         match action {
@@ -293,20 +335,27 @@ impl Command {
                 }
             }
             Action::TakePoint { .. } if cluster.disk_is_short => {
-                return Err(DataFailure::UnknownSpace("n1".into()).into());
+                return Err(DataFailure::Late(0).into());
             }
             Action::TakePoint { before, .. } => facts.taken = Some(cluster.save_point(before)),
-            Action::Exchange { point, by, timeout } => {
+            Action::StagePoint(point) => {
+                let copy = self.staged.insert(cluster.stage());
+                cluster.disks.insert(copy.data.clone(), cluster.saved[&point.number].clone());
+            }
+            Action::Exchange { by, writes, timeout, .. } => {
+                let replacement = Replacement {
+                    claims: vec![new_data()],
+                    pods: Pods::Project(PROJECT.into()),
+                    writes,
+                    leases: vec![lease_of(self.id)],
+                    ..Replacement::default()
+                };
                 cluster.save_point(by);
-                cluster.data.clone_from(&cluster.saved[&point.number]);
-                let mut objects = Vec::new();
-                for pod in
-                    cluster.list(Kind::Pod).into_iter().filter(|pod| !Pod::of(pod).has_ended())
-                {
-                    let key = skiff_api::json::key(Kind::Pod, &pod);
-                    cluster.delete(&key);
-                    objects.push((key, pod));
-                }
+                let replaced = cluster.commit(&replacement.commit(self.staged.as_slice()))?;
+                cluster.history.exchanged_image.clone_from(&self.promise.image);
+                let keys = replaced.pods.keys().map(|name| self.ledger.key(Kind::Pod, name));
+                let objects =
+                    keys.filter_map(|key| Some((key.clone(), cluster.get(&key)?))).collect();
                 self.actions.push_front(Action::Delete { objects, timeout });
             }
             // The model has no diagnosis, and nothing that these would refuse or wait for.
@@ -315,8 +364,7 @@ impl Command {
             | Action::ReadProblems(_)
             | Action::Diagnose { .. }
             | Action::Check { .. }
-            | Action::AwaitBinding { .. }
-            | Action::StagePoint(_) => {}
+            | Action::AwaitBinding { .. } => {}
         }
         Ok(true)
     }

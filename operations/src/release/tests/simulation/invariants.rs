@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::Kind;
-use skiff_engine::policy::release::{Action, Standing};
 use skiff_objects::{AnyObject as _, Pod};
+use skiff_records::release::{Action, Standing};
 
 use super::cluster::{Cluster, image_of};
+use super::data::Disk;
 use crate::release::{Aftermath, Failure, Return};
 
 /// What a command has named.
@@ -15,7 +16,7 @@ use crate::release::{Aftermath, Failure, Return};
 pub(super) struct Promise {
     /// `None` if it removes the services.
     pub(super) image: Option<String>,
-    pub(super) data: Option<Vec<String>>,
+    pub(super) data: Option<Disk>,
 }
 
 /// The service and the image of each ready pod.
@@ -50,10 +51,7 @@ pub(super) fn command_ends(
         Ok(Return::Nothing) => {}
         Ok(Return::To(_) | Return::Removal) => {
             assert_eq!(serving(cluster), all_services(promise.image.as_ref()), "the named code");
-            assert!(
-                promise.data.as_ref().is_none_or(|data| *data == cluster.data),
-                "the named data"
-            );
+            promise.data.iter().for_each(|data| has_named_data(cluster, data));
         }
         Err(failure) => {
             assert!(!matches!(failure.aftermath, Aftermath::NotTakenBack(_)), "{failure:?}");
@@ -68,6 +66,24 @@ pub(super) fn command_ends(
     }
 }
 
+/// The site has taken orders since, but only in its new directory.
+pub(super) fn has_named_data(cluster: &Cluster, named: &Disk) {
+    assert_eq!(cluster.data().migrations, named.migrations, "the named data");
+    for pod in cluster.list(Kind::Pod).iter().filter(|pod| !Pod::of(pod).has_ended()) {
+        if let Some((_, directory)) = cluster.starts.get(pod.metadata().uid())
+            && pod.metadata().labels().text("app") == "web"
+        {
+            assert_eq!(*directory, cluster.directory(), "a pod runs on the former data");
+        }
+    }
+}
+
+/// The data of an exchange only ever meets the code that came with it.
+pub(super) fn service_starts(cluster: &Cluster, image: &str) {
+    let named = cluster.history.exchanged_image.as_deref();
+    assert!(named.is_none_or(|named| named == image), "{image} starts on the data of {named:?}");
+}
+
 /// A migration runs at most once, and after the first release only with a point of the data before it.
 pub(super) fn migration_starts(cluster: &mut Cluster, image: &str) {
     assert!(
@@ -76,14 +92,15 @@ pub(super) fn migration_starts(cluster: &mut Cluster, image: &str) {
     );
     cluster.history.migrations.push(image.to_owned());
     let record = cluster.record();
-    let is_own = |release: &&skiff_engine::policy::release::Release| {
+    let is_own = |release: &&skiff_records::release::Release| {
         release.images.get("migrate").is_some_and(|own| own.name == image)
     };
     let release = record.items.iter().find(is_own).unwrap();
     assert!(!release.migrations.is_empty(), "{image} is not recorded");
     if record.current().is_some() {
         assert!(cluster.points.before(release.into()).is_some(), "{image} has no point");
-        assert_eq!(cluster.saved[&release.number], cluster.data, "the point of {image}");
+        let saved = &cluster.saved[&release.number];
+        assert_eq!(saved.migrations, cluster.data().migrations, "the point of {image}");
         cluster.history.clean_point.get_or_insert(release.into());
     }
 }
@@ -110,9 +127,11 @@ pub(super) fn at_rest(cluster: &Cluster) {
         assert!(own.1.ends_with("NoBoot") || serving.contains(&own), "{own:?} is down");
     }
     assert!(
-        basis.record.items.iter().all(|release| release.action != Action::Adopted),
+        cluster.history.has_restored
+            || basis.record.items.iter().all(|release| release.action != Action::Adopted),
         "nobody else writes"
     );
+    has_named_data(cluster, &cluster.data());
     if basis.standing() == Standing::Current {
         assert_eq!(serving, all_services(current_image(cluster).as_ref()), "the current release");
     }

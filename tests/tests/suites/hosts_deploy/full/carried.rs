@@ -35,3 +35,28 @@ END
     ));
     developer.eventually("says anonymous-data skiff volume ls -A");
 }
+
+/// The first release mounts the directory as a version with storage format 8 did.
+#[test]
+fn a_running_service_gets_its_directory_as_a_claim_and_keeps_it_in_a_rollback() {
+    let root = std::path::Path::new("/var/lib/skiff-volumes");
+    std::fs::create_dir_all(root).unwrap();
+    let directory =
+        tempfile::Builder::new().prefix("moved").rand_bytes(0).tempdir_in(root).unwrap();
+    let mut developer = Developer::start(&[], 0);
+    developer.join(0..1);
+    crate::hosts_deploy::releases::run(
+        &developer,
+        r#"export SKIFF_NAMESPACE=moved; project; sed -i '/pre_start/d' compose.yaml; cp compose.yaml named.yaml
+        sed -i 's|uploads:/uploads|/var/lib/skiff-volumes/moved/app_uploads:/uploads|; /^volumes/d' compose.yaml
+        skiff compose up; skiff compose exec web /busybox sh -c 'echo old >/uploads/migrations'
+        mv named.yaml compose.yaml; version v2
+        says 'The claim app-uploads gets the data' skiff compose up --build --dry-run
+        says 'The claim app-uploads has the data' skiff compose up --build; serves v2-a; migrated old
+        skiff compose exec web /busybox sh -c 'echo new >>/uploads/migrations'
+        skiff rollback 1; serves v1-a; migrated old new"#,
+    );
+    drop(directory);
+    // The machine may have other volumes.
+    std::fs::remove_dir(root).unwrap_or_default();
+}

@@ -7,7 +7,7 @@ use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, TAKEN, USED};
 use skiff_api::{Key, Kind, Object};
 use skiff_objects::{AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim};
 
-use crate::admit::deletion::delete_pod;
+use crate::controllers::storage::copies::exchange::{Exchange, Pods};
 use crate::controllers::storage::copies::{MOVING, swap_data};
 use crate::controllers::storage::inventory::{IMAGE, claim_of};
 use crate::object::names;
@@ -25,9 +25,29 @@ pub(super) fn restore(
     restart_pods: bool,
     stamper: &mut Stamper,
 ) -> Result<Write, String> {
+    check_source(&source.to_value()).map_err(|why| format!("pv/{} {why}", source.key().name))?;
+    let stored = state.get(key);
+    if stored.is_some_and(|claim| bound_volume(state, &claim.to_value()).is_some()) {
+        check_users(state, key, restart_pods)?;
+        let exchange = Exchange::of_claim(key, source, Pods::Users);
+        let (write, _) = exchange.decide(state, stamper).map_err(|error| error.to_string())?;
+        return write.ok_or_else(String::new);
+    }
+    let namespace = namespace(state, key, stamper)?;
+    Ok(namespace.and(replace_data(state, key, source, stamper)?))
+}
+
+/// Gives a claim the data of a volume in the trash. If the claim has data, that goes to the trash, and the write has its
+/// key. If there is no such claim, it is created.
+pub(in crate::controllers::storage) fn replace_data(
+    state: &State,
+    key: &Key,
+    source: &Object,
+    stamper: &mut Stamper,
+) -> Result<Write, String> {
     let kept = source.parse::<PersistentVolume>();
     check_source(&kept).map_err(|why| format!("pv/{} {why}", source.key().name))?;
-    let mut writes = vec![namespace(state, key, stamper)?, forget(source, stamper.at())];
+    let mut write = forget(source, stamper.at());
     let mut claim = match state.get(key) {
         Some(claim) if claim.meta().deletion.is_some() => {
             return Err(format!("claim {} is being deleted; try again when it is gone", key.name));
@@ -46,21 +66,17 @@ pub(super) fn restore(
                     key.name
                 ));
             }
-            writes.extend(stop_users(state, key, restart_pods, stamper)?);
             // Nobody has deleted this data, so it does not expire.
-            writes.insert(
-                0,
-                new_entry(current.get(), claim.get(), Role::Replaced, None, stamper).create(),
-            );
+            let replaced = new_entry(current.get(), claim.get(), Role::Replaced, None, stamper);
+            write = replaced.create().and(write);
             take_data(&mut current, source);
             current
         }
         None => new_volume(state, &kept, claim.get(), stamper),
     };
     bind(claim.edit(), volume.edit());
-    writes.extend(claim.write().or_else(|| state.get(key).map(Write::unchanged)));
-    writes.extend(volume.write());
-    writes.into_iter().reduce(Write::and).ok_or_else(String::new)
+    let claim = claim.write().or_else(|| state.get(key).map(Write::unchanged));
+    Ok(claim.into_iter().chain(volume.write()).fold(write, Write::and))
 }
 
 fn check_class(
@@ -183,24 +199,17 @@ fn take_data(volume: &mut Draft, source: &Object) {
     }
 }
 
-/// Deletes the pods that use a claim. Until they have stopped, they keep the data that they have mounted.
-fn stop_users(
-    state: &State,
-    claim: &Key,
-    is_allowed: bool,
-    stamper: &mut Stamper,
-) -> Result<Vec<Write>, String> {
-    let mut writes = Vec::new();
+/// Refuses unless the pods that use a claim may be replaced.
+fn check_users(state: &State, claim: &Key, restart_pods: bool) -> Result<(), String> {
     for (pod, _) in active_users(state, claim) {
         let name = &pod.key().name;
         if pod.meta().controller().is_none() {
             return Err(format!(
                 "pod {name} uses the claim, and no controller would replace it; delete it first"
             ));
-        } else if !is_allowed {
+        } else if !restart_pods {
             return Err(format!("pod {name} uses the claim; add --restart-pods to replace it"));
         }
-        writes.extend(delete_pod(state, pod, stamper));
     }
-    Ok(writes)
+    Ok(())
 }

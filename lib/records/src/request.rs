@@ -1,4 +1,4 @@
-//! A write as data: the input of a plan, and the content of a fix.
+//! A write as data: the input of a plan, the content of a fix, and a part of an exchange.
 
 use serde::{Deserialize, Serialize};
 
