@@ -58,21 +58,24 @@ docker_volume() {
 # interrupt_everywhere BEFORE AFTER COMMAND...: ends the command with SIGINT and with SIGKILL, each at ten moments of its
 # run. The caller defines `reset`, which brings the page BEFORE back, and may define `finished`, a further check.
 interrupt_everywhere() {
-  local before=$1 after=$2 began millis moment signal delay
+  local before=$1 after=$2 began millis=600000 moment=20 signal delay code
   shift 2
-  reset; began=$(date +%s%3N); "$@"; millis=$(($(date +%s%3N) - began))
-  shows "$after"; finished
-  for moment in ${MOMENTS:-$(seq 20)}; do
+  while ((moment > 0)); do
     reset; shows "$before"
     if ((moment % 2)); then signal=INT; else signal=KILL; fi
-    delay=$((millis * moment / 21))
-    code=0
+    delay=$((millis * moment / 22)); code=0; began=$(date +%s%3N)
     timeout -s "$signal" "$((delay / 1000)).$(printf %03d $((delay % 1000)))" "$@" >~/interrupted 2>&1 || code=$?
-    echo "SIG$signal after $delay of $millis ms: exit code $code, after '$(tail -1 ~/interrupted)'"
-    # The lease expires meanwhile.
-    for _ in $(seq 8); do shows "$before" "$after"; sleep 2; done
-    echo "  then the site shows '$page'"
-    if [ "$code" != 0 ]; then repeat "$@" >~/output 2>&1 || unexpected "a repetition of" "$@"; fi
+    if [ "$code" = 0 ]; then
+      # It was faster than expected, so this moment is tried again.
+      millis=$(($(date +%s%3N) - began))
+    else
+      [ "$code" = 124 ] || [ "$code" = 137 ] || { cp ~/interrupted ~/output; unexpected "a signal" "$@"; }
+      # The lease expires meanwhile.
+      for _ in $(seq 8); do shows "$before" "$after"; sleep 2; done
+      echo "SIG$signal after $delay of $millis ms, at '$(tail -1 ~/interrupted)': the site shows '$page'"
+      repeat "$@" >~/repeated 2>&1 || { cp ~/repeated ~/output; unexpected "a repetition of" "$@"; }
+      moment=$((moment - 1))
+    fi
     shows "$after"; finished
   done
 }

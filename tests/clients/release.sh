@@ -2,7 +2,8 @@
 # runs there.
 
 # version NAME [BEHAVIOUR]: writes the source. The behaviour is one of good, 500, 404, no-boot, slow, dies, 500-later,
-# bad-migration, slow-migration, bad-worker and breaking: a migration after which every version answers 500.
+# bad-migration, slow-migration, bad-worker and breaking: a migration after which every version answers 500. The worker of
+# a version other than 404 writes to the uploads.
 version() {
   cat >main.sh <<END
 b=/busybox; version=$1; behaviour=${2:-good}
@@ -15,7 +16,8 @@ case $1:$behaviour in
   migrate:breaking) echo '500 Broken' >/uploads/status; exit ;;
   migrate:*) $b rm -f /uploads/status; echo "$version" >>/uploads/migrations; echo "migrated to $version"; exit ;;
   worker:bad-worker) echo 'no such queue'; exit 1 ;;
-  worker:*) $b sleep 9999 & wait; exit ;;
+  worker:404) $b sleep 9999 & wait; exit ;;
+  worker:*) $b touch /uploads/worker; $b sleep 9999 & wait; exit ;;
 esac
 $b mkdir -p /www/cgi-bin
 status='200 OK'

@@ -177,6 +177,8 @@ pub enum ReleaseData {
         #[serde(default)]
         writes: Vec<Request>,
     },
+    /// Returns whether the data that the pod with this name writes is known to be as the pod has found it.
+    IsUntouched(String),
     /// Deletes all points.
     Purge,
     /// Clones the namespace for a rehearsal, and returns a [`Rehearsal`].

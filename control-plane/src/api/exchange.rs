@@ -15,6 +15,7 @@ use skiff_backup::wire::{Commit, ExchangeStep};
 use skiff_engine::controllers::storage::copies::exchange::{self, Replaced};
 use skiff_engine::controllers::storage::copies::staging::{self, Goal};
 use skiff_engine::controllers::storage::writers;
+use skiff_engine::policy::release::lease_of;
 use skiff_engine::{Outcome, State, Write};
 use skiff_records::lease::{Hold, LeaseId};
 use skiff_records::points::CopyContents;
@@ -109,6 +110,10 @@ impl Caller {
             let viewer = api.viewer(who).await?;
             if commit.exchanges.iter().any(|exchange| exchange.is_done(&viewer.state)) {
                 return Ok(Vec::new());
+            }
+            // The writes would fail for other reasons then.
+            if commit.leases.iter().any(|id| lease_of(&viewer.state, id).is_none()) {
+                return Err(refused(exchange::Refused::TakenOver));
             }
             let sandbox = Sandbox::new(api, request, &viewer, false);
             for write in &commit.writes {

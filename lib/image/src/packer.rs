@@ -11,7 +11,9 @@ const BLOCK: u64 = 512;
 /// The directory that a container of the image writes to its output as an archive.
 pub const VOLUME: &str = "/volume";
 /// The command of that container.
-pub const COMMAND: [&str; 6] = ["/loader", "--library-path", "/", "/skiff", "pack-volume", VOLUME];
+pub const COMMAND: [&str; 3] = ["/skiff", "pack-volume", VOLUME];
+/// Its environment.
+pub const ENVIRONMENT: &str = "LD_LIBRARY_PATH=/lib";
 /// Docker's name for the architecture of this program.
 pub const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
@@ -26,10 +28,13 @@ pub fn files() -> io::Result<Box<dyn Read + Send>> {
     let mut archive = entry("skiff", Path::new("/proc/self/exe"))?;
     for path in paths {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if name.starts_with("ld-linux") {
-            archive = Box::new(archive.chain(entry("loader", path)?));
-        } else if name.starts_with("lib") && name.contains(".so") {
-            archive = Box::new(archive.chain(entry(soname(&name), path)?));
+        let is_loader = name.starts_with("ld-linux");
+        if is_loader || name.starts_with("lib") && name.contains(".so") {
+            archive = Box::new(archive.chain(entry(&format!("lib/{}", soname(&name)), path)?));
+        }
+        // A program for amd64 looks for it there.
+        if is_loader {
+            archive = Box::new(archive.chain(entry(&format!("lib64/{name}"), path)?));
         }
     }
     Ok(Box::new(archive.chain(io::repeat(0).take(2 * BLOCK))))
@@ -62,14 +67,15 @@ mod tests {
     fn the_program_runs_from_its_files_alone() {
         let dir = tempfile::tempdir().unwrap();
         tar::Archive::new(files().unwrap()).unpack(dir.path()).unwrap();
-        let listed = std::process::Command::new(dir.path().join("loader"))
-            .args(["--inhibit-cache", "--library-path", ".", "--list", "./skiff"])
+        let mut loaders = fs::read_dir(dir.path().join("lib64")).unwrap();
+        let listed = std::process::Command::new(loaders.next().unwrap().unwrap().path())
+            .args(["--inhibit-cache", "--library-path", "lib", "--list", "./skiff"])
             .current_dir(dir.path())
             .output()
             .unwrap();
         let listed = String::from_utf8(listed.stdout).unwrap();
-        assert!(listed.contains("libc.so.6 => ./libc.so.6"), "{listed}");
-        assert!(!listed.contains("=> /"), "{listed}");
+        assert!(listed.contains("libc.so.6 => lib/libc.so.6"), "{listed}");
+        assert!(!listed.contains("=> /lib") && !listed.contains("=> /usr"), "{listed}");
         assert_eq!(["libz.so.1.2.13", "libc.so.6"].map(soname), ["libz.so.1", "libc.so.6"]);
     }
 }

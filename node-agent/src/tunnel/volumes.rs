@@ -89,6 +89,16 @@ impl Tunnel {
             ("POST", ["volumes", name, "export-failure"]) => {
                 Ok(json_response(json!({"message": self.take_export_failure(name)}).to_string()))
             }
+            ("POST", ["volumes", name, "changed-since", uid])
+                if is_directory_name(name) && is_directory_name(uid) =>
+            {
+                let [name, uid] = [name, uid].map(|text| (*text).to_owned());
+                // A copy's snapshot has only what was synced.
+                self.act_on_replicated(&name, "sync").await?;
+                let volumes = self.volumes.clone();
+                let has_changed = spawn_blocking(move || volumes.has_changed_since(&name, &uid));
+                Ok(json_response(json!(has_changed.await??).to_string()))
+            }
             ("POST", ["volumes"]) => Ok(self.inventory(request.into_body()).await?),
             ("POST", ["volumes", name, operation]) if is_directory_name(name) => {
                 self.act((*name).into(), operation, request.into_body()).await

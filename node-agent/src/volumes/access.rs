@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use skiff_api::Millis;
-use skiff_repository::volume::{Space, archive};
+use skiff_repository::volume::{Entry, Space, archive};
 
 use super::Volumes;
 use super::replicated::{Replicated, TemporaryMount};
@@ -67,6 +67,19 @@ impl Volumes {
             Some(replicated) => replicated.fill(name, |dir| write(dir, Space::Dedicated)),
             None => self.managed.fill(name, |dir| write(dir, Space::Shared)),
         }
+    }
+
+    /// Whether a file of a volume was written, created or deleted since a pod was set up on this node.
+    pub(crate) fn has_changed_since(&self, name: &str, pod_uid: &str) -> io::Result<bool> {
+        let since = self.root.join(pod_uid).metadata()?.created()?;
+        let volume = self.open_for_reading(name)?;
+        let root = Entry::root(volume.dir())?;
+        let mut newest = root.meta.modified()?;
+        root.walk(&mut |entry| {
+            newest = newest.max(entry.meta.modified()?);
+            Ok(())
+        })?;
+        Ok(newest >= since)
     }
 
     /// Estimates the size of a volume's archive, in bytes.

@@ -122,6 +122,11 @@ impl Executor {
                 let problems = blocking::all(client, &key).await;
                 facts.problems.insert(key, problems);
             }
+            Action::ReadWrites(pod) => {
+                if project.on_server(&ReleaseData::IsUntouched(pod.clone())).await? {
+                    facts.untouched.insert(pod);
+                }
+            }
             Action::Ask { service, check } => {
                 let grade = project.ask(&facts.observed, &service, &check).await;
                 facts.grades.insert(service, grade);
@@ -157,7 +162,7 @@ impl Executor {
                 let objects: Vec<_> = objects.iter().collect();
                 delete::all(client, &objects, Instant::now() + timeout, &project.observer).await?;
             }
-            Action::ReplacePod(name) => project.delete_pod(&name).await?,
+            Action::DeletePod(name) => project.delete_pod(&name).await?,
             Action::TakePoint { before, claims, pause_max, timeout } => {
                 let pause_max_millis =
                     pause_max.and_then(|pause| pause.as_millis().try_into().ok());

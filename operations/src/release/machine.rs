@@ -1,7 +1,7 @@
 //! What connects the state machines of a release with their executor. A machine reads the [`Ledger`] and the [`Facts`],
 //! and returns [`Action`]s. It never waits, never sends a request and never reads a clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +68,8 @@ pub(super) enum Action {
     ReadPoints,
     /// Adds an object to [`Facts::problems`].
     ReadProblems(Key),
+    /// Adds a pod to [`Facts::untouched`] if it has changed no file.
+    ReadWrites(String),
     /// Sends a request to a ready pod of a service, and adds its answer to [`Facts::grades`].
     Ask { service: String, check: Check },
     /// Shows why a service has failed, and notes it in [`Facts::cause`]. With `is_about_new_pods`, older ones do not count.
@@ -89,8 +91,8 @@ pub(super) enum Action {
     Patch(Key, Value),
     /// Deletes objects, and waits until they are gone.
     Delete { objects: Vec<Stored>, timeout: Duration },
-    /// Deletes a pod that its controller replaces.
-    ReplacePod(String),
+    /// Deletes a pod, and does not wait for that.
+    DeletePod(String),
 
     /// Saves the claims, and notes that in [`Facts::taken`].
     TakePoint {
@@ -119,6 +121,8 @@ pub(super) struct Facts {
     /// The point that this command has taken, unless there was nothing to save.
     pub(super) taken: Option<ReleasePoint>,
     pub(super) problems: BTreeMap<Key, Vec<Problem>>,
+    /// The pods whose data is as they have found it.
+    pub(super) untouched: BTreeSet<String>,
     /// The answer of each service.
     pub(super) grades: BTreeMap<String, Grade>,
     /// Why a service has failed, on one line.

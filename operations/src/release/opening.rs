@@ -96,9 +96,7 @@ impl Opening {
             })
             .collect();
         let Some(running) = pods.iter().find(|pod| view::is_running(pod)) else {
-            let ended = pods.iter().filter(|pod| pod.has_ended());
-            let reads = ended.map(|pod| Action::ReadOutput(pod.metadata().name().to_owned()));
-            return self.go(Phase::Record, reads.collect());
+            return self.go(Phase::Record, settle(&pods));
         };
         let name = running.metadata().name();
         if now >= self.deadline {
@@ -111,6 +109,21 @@ impl Opening {
         actions.push(Action::ReadObjects);
         Next::Do(actions)
     }
+}
+
+/// Reads the output of the migrations that have ended, and deletes those that wait for a start. One of those would otherwise
+/// run by the time that this command replaces it.
+fn settle(migrations: &[&Pod]) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for pod in migrations {
+        let name = pod.metadata().name().to_owned();
+        if pod.has_ended() {
+            actions.push(Action::ReadOutput(name));
+        } else {
+            actions.extend([Action::DeletePod(name), Action::ReadObjects]);
+        }
+    }
+    actions
 }
 
 fn note_ended_migrations(ledger: &mut Ledger, facts: &Facts) {

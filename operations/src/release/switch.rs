@@ -56,6 +56,8 @@ pub(super) struct Switch {
     rerouted: BTreeSet<String>,
     judge: Judge,
     verdicts: BTreeMap<String, Verdict>,
+    /// The names of the pods that each service's new version has had.
+    new_pods: BTreeMap<String, BTreeSet<String>>,
     reports: report::Reports,
 }
 
@@ -150,6 +152,7 @@ impl Switch {
             rerouted: BTreeSet::new(),
             judge: Judge::new(options.is_patient),
             verdicts: BTreeMap::new(),
+            new_pods: BTreeMap::new(),
             reports: report::Reports::default(),
         }
     }
@@ -180,6 +183,9 @@ impl Switch {
                 let verdict =
                     self.judge.judge(&service.name, &facts.observed.see(service), elapsed);
                 self.verdicts.insert(service.name.clone(), verdict);
+                let pods = facts.observed.pods(&service.name);
+                let names = pods.iter().map(|pod| pod.metadata().name().to_owned());
+                self.new_pods.entry(service.name.clone()).or_default().extend(names);
             }
         }
         let ended: Vec<_> = ledger

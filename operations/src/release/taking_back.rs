@@ -40,6 +40,7 @@ enum Phase {
     #[default]
     Decide,
     Refuse(Aftermath),
+    Inspect,
     Plan,
     Switch(Box<Switch>),
     AskFormer,
@@ -64,8 +65,9 @@ impl Machine for TakingBack {
         match (take(&mut self.phase), last) {
             (Phase::Decide, _) => self.decide(ledger),
             (Phase::Refuse(aftermath), _) => self.record(aftermath, Vec::new()),
+            (Phase::Inspect, Ok(())) => self.inspect(ledger),
             (Phase::Plan, Ok(())) => {
-                let switch = self.plan(ledger);
+                let switch = self.plan(ledger, facts);
                 self.go(Phase::Switch(Box::new(switch)), Vec::new())
             }
             (Phase::Switch(mut switch), last) => match switch.next(ledger, facts, last) {
@@ -90,7 +92,7 @@ impl Machine for TakingBack {
                 };
                 self.record(aftermath, Vec::new())
             }
-            (Phase::Plan | Phase::AskFormer, Err(error)) => {
+            (Phase::Inspect | Phase::Plan | Phase::AskFormer, Err(error)) => {
                 self.record(Aftermath::NotTakenBack(Box::new(error)), Vec::new())
             }
             (Phase::Record(aftermath), Ok(())) => {
@@ -145,13 +147,32 @@ impl TakingBack {
             return self.record(Aftermath::Stays, Vec::new());
         }
         self.to = current.number;
-        self.go(Phase::Plan, vec![Action::Tell(Progress::TakingBack(self.to)), Action::ReadObjects])
+        self.go(
+            Phase::Inspect,
+            vec![Action::Tell(Progress::TakingBack(self.to)), Action::ReadObjects],
+        )
+    }
+
+    /// Asks whether the services that may be databases have changed their files. A migration may have done that for them.
+    fn inspect(&mut self, ledger: &Ledger) -> Next<Box<Failure>> {
+        let basis = &ledger.basis;
+        let mut reads = Vec::new();
+        if ledger.release.migrations.is_empty() {
+            for service in back::kept(&basis.snapshot, &basis.live, &self.failed.started) {
+                let pods = self.failed.pods.get(&service).into_iter().flatten().cloned();
+                reads.extend(pods.map(|pod| Action::ReadWrites(pod).ignoring_failure()));
+            }
+        }
+        self.go(Phase::Plan, reads)
     }
 
     /// The switch to the current release. Its pods must answer as well as they did before the failed one.
-    fn plan(&mut self, ledger: &Ledger) -> Switch {
+    fn plan(&mut self, ledger: &Ledger, facts: &Facts) -> Switch {
         let basis = &ledger.basis;
         let mut started = take(&mut self.failed.started);
+        let is_untouched =
+            |pods: &BTreeSet<String>| !pods.is_empty() && pods.is_subset(&facts.untouched);
+        started.retain(|service| !self.failed.pods.get(service).is_some_and(is_untouched));
         // What an earlier attempt has left may have run at any time since.
         let earlier = basis.live.iter().filter(|(key, _)| basis.is_left(key));
         started.extend(earlier.map(|(key, _)| key.name.to_string()));

@@ -4,12 +4,20 @@
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::Value;
 
 use crate::args::VersionFormat;
 use crate::output::error::CliError;
 use crate::output::table::Table;
+
+static WRITES: AtomicU64 = AtomicU64::new(0);
+
+/// A number that changes whenever anything is printed.
+pub(crate) fn writes() -> u64 {
+    WRITES.load(Ordering::Relaxed)
+}
 
 /// Writes a line to standard output.
 pub fn line(text: &str) -> Result<(), CliError> {
@@ -93,6 +101,7 @@ fn output() -> Box<dyn Write> {
 }
 
 fn write(out: &mut impl Write, bytes: &[u8]) -> Result<(), CliError> {
+    WRITES.fetch_add(1, Ordering::Relaxed);
     out.write_all(bytes).map_err(failed)
 }
 
@@ -107,6 +116,7 @@ pub(crate) fn failed(error: io::Error) -> CliError {
 
 /// Writes to standard error. A failed write is ignored, because there is nowhere to report it.
 fn to_stderr(text: std::fmt::Arguments<'_>) {
+    WRITES.fetch_add(1, Ordering::Relaxed);
     _ = io::stderr().lock().write_fmt(text);
 }
 

@@ -1,11 +1,14 @@
 //! Prints the progress of an operation, and turns its errors into the CLI's.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 
 use skiff_operations::data::Session;
 use skiff_operations::objects::blocking;
 use skiff_operations::release::{Decision, Failure, Project, Return, RollbackOptions};
 use skiff_operations::{Diagnosis, Error, Fault, Observer, Progress};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{apply, why};
 use crate::args::DryRun;
@@ -15,25 +18,68 @@ use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
 use crate::output::progress::Meter;
 
+/// How often a wait says that it goes on.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// A connection whose operations print their progress.
 pub(crate) fn session(cluster: &Cluster) -> Session {
     Session { client: cluster.client.clone(), observer: printer() }
 }
 
+/// What an observer shows.
+#[derive(Default)]
+struct Shown {
+    line: print::Progress,
+    meter: Option<Meter>,
+    /// What the operation waits for, and the task that repeats that.
+    waiting: Option<(String, AbortOnDropHandle<()>)>,
+}
+
 /// An observer that prints each event.
 pub(crate) fn printer() -> Observer {
-    let shown = Mutex::new((print::Progress::default(), None));
+    let shown = Arc::new(Mutex::new(Shown::default()));
     Arc::new(move |progress| {
-        let (line, meter) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
-        if !matches!(progress, Progress::Waiting(_)) {
-            line.clear();
+        let Shown { line, meter, waiting } =
+            &mut *shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wait = None;
+        #[expect(clippy::wildcard_enum_match_arm, reason = "any other event ends a wait")]
+        match &progress {
+            Progress::Waiting(why) if waiting.as_ref().is_some_and(|(last, _)| last == why) => {
+                return;
+            }
+            Progress::Waiting(why) => wait = Some(why.clone()),
+            // A server also reports while it has nothing to copy yet.
+            Progress::Copied(copied) if copied.bytes == 0 && copied.retrying.is_empty() => return,
+            _ => line.clear(),
         }
         if !matches!(progress, Progress::Copied(_)) {
             *meter = None;
         }
         // A reader that has closed the output must not leave a release half done.
         drop(show(progress, line, meter));
+        *waiting = wait.map(|why| {
+            let task = tokio::spawn(repeat(Arc::downgrade(&shown), why.clone(), print::writes()));
+            (why, AbortOnDropHandle::new(task))
+        });
     })
+}
+
+/// Shows what is awaited again and again, until anything else is printed.
+async fn repeat(shown: Weak<Mutex<Shown>>, why: String, mut writes: u64) {
+    let began = Instant::now();
+    loop {
+        sleep(SILENCE_MAX).await;
+        let Some(shown) = shown.upgrade() else {
+            return;
+        };
+        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if print::writes() != writes {
+            shown.waiting = None;
+            return;
+        }
+        shown.line.show(&format!("{why} ({}s)", began.elapsed().as_secs()));
+        writes = print::writes();
+    }
 }
 
 fn show(

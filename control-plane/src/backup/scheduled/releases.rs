@@ -13,10 +13,14 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::request::Parts;
 use serde_json::{Value, json};
+use skiff_api::exclusive::{self, Data};
 use skiff_api::{Key, Kind, Reason};
 use skiff_backup::wire::{Rehearsal, ReleaseData};
+use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::policy::release::{is_project_name, lease_of};
+use skiff_engine::policy::volume::bound_volume;
 use skiff_engine::rbac::Action;
+use skiff_objects::{Parse as _, Pod};
 use skiff_records::lease::{LEASE_PARAMETER, LeaseId};
 use tokio::sync::OwnedMutexGuard;
 
@@ -91,7 +95,7 @@ pub(super) async fn serve(
 
 impl Project {
     async fn perform(&self, step: ReleaseData) -> io::Result<Value> {
-        let _turn = if matches!(step, ReleaseData::List) {
+        let _turn = if matches!(step, ReleaseData::List | ReleaseData::IsUntouched(_)) {
             None
         } else {
             Some(self.backups.turns.take(&self.namespace).await)
@@ -107,6 +111,7 @@ impl Project {
             ReleaseData::Switch { point, by, writes } => {
                 json!(self.switch(point, by, writes).await?)
             }
+            ReleaseData::IsUntouched(pod) => self.is_untouched(&pod).await?.into(),
             ReleaseData::Purge => self.purge().await?.into(),
             ReleaseData::BeginRehearsal => json!(self.begin_rehearsal().await?),
             ReleaseData::EndRehearsal => {
@@ -117,6 +122,29 @@ impl Project {
                 Value::Null
             }
         })
+    }
+
+    async fn is_untouched(&self, pod: &str) -> io::Result<bool> {
+        let state = self.state();
+        let Some(pod) = state.get(&Key::new(Kind::Pod, &self.namespace, pod)) else {
+            return Ok(false);
+        };
+        let request = format!("changed-since/{}", pod.meta().uid);
+        for (_, data) in exclusive::written(pod.parse::<Pod>().spec()) {
+            let Data::Claim(name) = data else {
+                return Ok(false);
+            };
+            let claim = state.get(&Key::new(Kind::PersistentVolumeClaim, &self.namespace, &name));
+            let volume = claim.and_then(|claim| bound_volume(&state, &claim.to_value()));
+            let Some(location) = volume.and_then(|volume| DataLocation::of(&volume.to_value()))
+            else {
+                return Ok(false);
+            };
+            if self.backups.transfer.walk(&location, &request).await?.as_bool() != Some(false) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn begin_rehearsal(&self) -> io::Result<Rehearsal> {

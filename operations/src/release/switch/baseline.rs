@@ -40,6 +40,8 @@ pub(in crate::release) struct Survivor {
 pub(in crate::release) struct Summary {
     /// The services whose new version has run.
     pub(in crate::release) started: BTreeSet<String>,
+    /// The names of the pods that each service's new version has had.
+    pub(in crate::release) pods: BTreeMap<String, BTreeSet<String>>,
     /// The services whose former version was stopped for a new one.
     pub(in crate::release) stopped: Vec<String>,
     /// Whether visitors have reached the new version, and still can at each of its host names. In a project without
@@ -179,6 +181,7 @@ impl Switch {
         survivors.retain(|site| !self.judge.has_served(&site.service));
         Summary {
             started: self.written().filter(has_started).map(name).collect(),
+            pods: self.new_pods.clone(),
             stopped: self.written().filter(was_stopped).map(name).collect(),
             serves_visitors: self.serves_visitors(facts),
             grades: self.baseline.grades.clone(),

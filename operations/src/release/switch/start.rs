@@ -155,5 +155,5 @@ fn replace_held_pods(service: &str, check: Option<&Check>, facts: &Facts) -> Vec
 }
 
 fn replace(pod: &Pod) -> Action {
-    Action::ReplacePod(pod.metadata().name().to_owned())
+    Action::DeletePod(pod.metadata().name().to_owned())
 }

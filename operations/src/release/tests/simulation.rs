@@ -76,12 +76,12 @@ fn simulate_all(seeds: std::ops::Range<u64>) {
 
 #[test]
 fn commands_that_overlap_or_are_interrupted_keep_the_invariants() {
-    simulate_all(0..40);
+    simulate_all(0..100);
 }
 
 mod full {
     #[test]
     fn many_more_sequences_keep_them_too() {
-        super::simulate_all(40..400);
+        super::simulate_all(100..500);
     }
 }

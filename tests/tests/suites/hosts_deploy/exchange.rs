@@ -39,8 +39,8 @@ fn an_import_keeps_what_a_backup_keeps_and_changes_all_claims_or_none() {
             shows 'v1 v1 v1 v1'; for _ in $(seq 60); do left=$(skiff get pv -o name | wc -l); [ $left = 3 ] && break; sleep 1; done; [ $left = 3 ]
             says 'app_unused is NOT imported' skiff compose import --replace; cat ~/output
             shows 'v1 old old old'
-            cd "$(dirname ~/../n1/volumes/*/shared)"
-            python3 -c "import os; assert {{name: os.getxattr('shared', name) for name in os.listxattr('shared')}} == {attributes}"
+            cd "$(dirname ~/../n1/volumes/data-*/shared)"
+            python3 -c "import os, sys; assert {{name: os.getxattr(sys.argv[1], name) for name in os.listxattr(sys.argv[1])}} == {attributes}" $PWD/shared
             [ "$(stat -c '%u:%g %a' shared)" = '70:71 660' ]; [ $(stat -c %b sparse) -lt 1000 ]; cmp sparse ~/old/a/sparse
             [ -z "$(docker ps -aq; docker images -q --filter label=io.skiff.import)" ]"#
         ),
@@ -116,7 +116,7 @@ mod full {
                 finished() {{
                   rm ~/ordering; wait $orders; [ -s ~/taken ]
                   for volume in a c; do in_web "/busybox cat /$volume/orders" >~/stored; [ -z "$(grep -vxFf ~/stored ~/taken)" ] || unexpected 'every order'; done
-                  [ $(skiff volume ls | grep -c 'in sync') = 2 ] || skiff volume ls | grep -q -i rebuild
+                  [ $(skiff get pvc -o yaml | grep -c 'skiff.io/converted') = 2 ]
                 }}
                 interrupt_everywhere 'v1 v1 v1 v1' 'v1 v1 v1 v1' $convert"#
             ),

@@ -207,7 +207,8 @@ END
             r#"sed -i '/start-first/d; /pre_start/d' compose.yaml; skiff compose up
             skiff delete pod -l app=web; skiff rollout status deploy/web
             version v2 500; exits 2 'gets 500' skiff compose up --build; cat ~/output
-            grep 'except for worker\.' ~/output; grep -e '--with-data --data-before 3' ~/output; serves v1-a"#,
+            grep 'except for worker\.' ~/output; grep -e '--with-data --data-before 3' ~/output; serves v1-a
+            skiff rollback; version v3 404; exits 2 'The previous version keeps serving' skiff compose up --build"#,
         );
     }
 

@@ -8,6 +8,7 @@ use skiff_api::{Key, Kind, json, quantity};
 use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
 use skiff_objects::PersistentVolumeClaim;
+use skiff_operations::Progress;
 use skiff_operations::data::replace::{Goal, NewData, Pods, Replaced, Replacement};
 use skiff_records::lease::{Hold, LeaseId};
 
@@ -173,7 +174,7 @@ pub(super) async fn copy(
     let session = &operation::session(cluster);
     let fill = |index: usize, volume| async move {
         if let Some((claim, from)) = sources.get(index) {
-            print::note(&format!("Copying the data of {}...", claim.name));
+            (session.observer)(Progress::Waiting(format!("Copying the data of {}...", claim.name)));
             let written = session.copy(from, &format!("pv/{volume}")).await?;
             if let Some(warning) = written.warning {
                 return Err(CliError::Failed(format!("cannot copy {from}: {warning}")));

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use skiff_api::protocol;
 use skiff_client::{Client, Request, Upload};
-use skiff_image::packer::{self, ARCHITECTURE, COMMAND, VOLUME};
+use skiff_image::packer::{self, ARCHITECTURE, COMMAND, ENVIRONMENT, VOLUME};
 use skiff_operations::data::transfer::next_chunk;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -58,7 +58,8 @@ impl Packer {
             output(&["version", "--format={{.Server.Arch}}"]).await.ok_or_else(refused)?;
         let mut files = program(client, String::from_utf8_lossy(&printed).trim()).await?;
         print::note("Loading a temporary image into Docker...");
-        let mut import = docker(&["import", &format!("--change=LABEL {LABEL}"), "-"]);
+        let label = format!("--change=LABEL {LABEL}");
+        let mut import = docker(&["import", &label, &format!("--change=ENV {ENVIRONMENT}"), "-"]);
         let mut import =
             import.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().map_err(failed)?;
         let mut input = import.stdin.take().ok_or_else(refused)?;

@@ -90,7 +90,7 @@ const fn is_write(action: &Action) -> bool {
 
 const fn changes_services(action: &Action) -> bool {
     matches!(action, Action::Write(_) | Action::Patch(..) | Action::Delete { .. })
-        || matches!(action, Action::ReplacePod(_) | Action::Exchange { .. })
+        || matches!(action, Action::DeletePod(_) | Action::Exchange { .. })
 }
 
 /// What the command line plans without the lease. `None` if it refuses, or has nothing to do.
@@ -284,7 +284,9 @@ impl Command {
         let result = if needs_lease && !self.has_lease(cluster) {
             Err(Error::TakenOver)
         } else {
-            if changes_services(&action) && matches!(self.work, Work::Return(_)) {
+            if changes_services(&action)
+                && matches!((&self.stage, &self.work), (Stage::Work, Work::Return(_)))
+            {
                 invariants::undoes_nothing_newer(cluster, self.began);
             }
             if matches!(&action, Action::Write(wanted) if Some(image_of(&wanted.value)) != cluster.history.exchanged_image)
@@ -321,7 +323,7 @@ impl Command {
             }),
             Action::Write(wanted) => cluster.write(&wanted),
             Action::Patch(key, change) => cluster.patch(&key, Dialect::Merge, change),
-            Action::ReplacePod(name) => cluster.delete(&self.ledger.key(Kind::Pod, &name)),
+            Action::DeletePod(name) => cluster.delete(&self.ledger.key(Kind::Pod, &name)),
             Action::Delete { mut objects, timeout } => {
                 objects.retain(|(key, object)| {
                     cluster
@@ -362,6 +364,7 @@ impl Command {
             Action::Tell(_)
             | Action::Try(_)
             | Action::ReadProblems(_)
+            | Action::ReadWrites(_)
             | Action::Diagnose { .. }
             | Action::Check { .. }
             | Action::AwaitBinding { .. } => {}

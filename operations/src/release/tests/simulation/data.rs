@@ -1,6 +1,5 @@
 //! The simulated data, and the server's part in an exchange. The engine makes the decisions.
 
-use serde_json::Value;
 use skiff_api::volume::inventory::data_name;
 use skiff_api::{Key, Kind};
 use skiff_backup::wire::Commit;
@@ -8,6 +7,7 @@ use skiff_engine::Fork;
 use skiff_engine::controllers::storage::copies::exchange::{self, Replaced};
 use skiff_engine::controllers::storage::copies::staging::{self, Goal};
 use skiff_engine::controllers::storage::writers;
+use skiff_engine::policy::release::lease_of;
 use skiff_engine::policy::volume::bound_volume;
 use skiff_records::lease::{Hold, LeaseId};
 use skiff_records::points::CopyContents;
@@ -18,6 +18,7 @@ use super::cluster::{Cluster, image_of};
 use crate::Error;
 use crate::data::DataFailure;
 use crate::objects::write::{Desired, Form, copy};
+use crate::release::Stored;
 use crate::release::tests::NAMESPACE;
 
 /// The content of a directory.
@@ -32,7 +33,7 @@ pub(super) struct Disk {
 pub(super) struct Backup {
     pub(super) image: String,
     pub(super) data: Disk,
-    deployments: Vec<Value>,
+    objects: Vec<Stored>,
 }
 
 pub(super) fn claim() -> Key {
@@ -50,12 +51,11 @@ fn refused(error: exchange::Refused) -> Error {
 impl Backup {
     /// What a restore writes.
     pub(super) fn writes(&self, cluster: &Cluster) -> Vec<Request> {
-        let write = |deployment: &Value| {
-            let key = skiff_api::json::key(Kind::Deployment, deployment);
-            let live = cluster.get(&key);
-            Desired::new(key, copy(Kind::Deployment, deployment), Form::Copy).request(live.as_ref())
+        let write = |(key, object): &Stored| {
+            let wanted = Desired::new(key.clone(), copy(key.kind, object), Form::Copy);
+            wanted.request(cluster.get(key).as_ref())
         };
-        self.deployments.iter().filter_map(write).collect()
+        self.objects.iter().filter_map(write).collect()
     }
 }
 
@@ -72,10 +72,11 @@ impl Cluster {
 
     /// Takes a backup, if a good release runs.
     pub(super) fn back_up(&mut self) {
-        let deployments = self.list(Kind::Deployment);
+        let mut objects = self.objects();
+        objects.retain(|(key, _)| matches!(key.kind, Kind::Deployment | Kind::Ingress));
         if self.basis().standing() == Standing::Current {
-            let image = image_of(&deployments[0]);
-            self.backup = Some(Backup { image, data: self.data(), deployments });
+            let image = image_of(&objects[0].1);
+            self.backup = Some(Backup { image, data: self.data(), objects });
         }
     }
 
@@ -99,6 +100,9 @@ impl Cluster {
     pub(super) fn commit(&mut self, commit: &Commit) -> Result<Replaced, Error> {
         if commit.exchanges.iter().any(|exchange| exchange.is_done(&self.state)) {
             return Ok(Replaced::default());
+        }
+        if commit.leases.iter().any(|id| lease_of(&self.state, id).is_none()) {
+            return Err(Error::TakenOver);
         }
         self.fork = Some(Fork::new(self.state.clone()));
         commit.writes.iter().for_each(|request| self.send(request));
