@@ -28,6 +28,10 @@ fn session(client: Client) -> Session {
     Session { client, observer: Arc::new(observer) }
 }
 
+fn failed(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::other(error)
+}
+
 fn rehearsal(namespace: &str) -> Request {
     Request::temporary("rehearsal", namespace, REHEARSAL_LIFE)
 }
@@ -42,7 +46,7 @@ impl TemporaryClones for Operations {
         Box::pin(async move {
             let session = session(client);
             let running = drill::run(&session, namespace, settings, drill::Runner::Leader);
-            Box::pin(running).await.map_err(io::Error::other)
+            Box::pin(running).await.map_err(failed)
         })
     }
 
@@ -54,9 +58,9 @@ impl TemporaryClones for Operations {
         Box::pin(async move {
             let clone = rehearsal(namespace);
             let created = Box::pin(clone.create(&session(client), Purpose::Rehearsal)).await;
-            let report = created.map_err(io::Error::other)?;
+            let report = created.map_err(failed)?;
             match report.errors.into_iter().next() {
-                Some(error) => Err(io::Error::other(error)),
+                Some(error) => Err(failed(error)),
                 None => Ok(Rehearsal { namespace: clone.new, claims: report.claims.len() }),
             }
         })
@@ -69,7 +73,7 @@ impl TemporaryClones for Operations {
     ) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             let removed = rehearsal(namespace).remove(&session(client)).await;
-            removed.map(drop).map_err(io::Error::other)
+            removed.map(drop).map_err(failed)
         })
     }
 }

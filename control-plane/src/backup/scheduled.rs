@@ -9,6 +9,7 @@ mod queues;
 mod releases;
 mod routes;
 mod run;
+mod untouched;
 mod volume;
 
 use std::io;

@@ -177,9 +177,9 @@ pub(crate) async fn perform_step(store: &Store, claim: &Key, step: &Step) -> io:
 }
 
 /// Proposes the write that `decide` builds from the latest state, retrying on conflict. Returns the write's key.
-pub(crate) async fn perform(
+pub(crate) async fn perform<E: Into<axum::BoxError>>(
     store: &Store,
-    decide: impl Fn(&State) -> Result<Write, String>,
+    decide: impl Fn(&State) -> Result<Write, E>,
 ) -> io::Result<Key> {
     for _ in 0..ATTEMPTS {
         let write = decide(&store.state()).map_err(io::Error::other)?;

@@ -8,13 +8,13 @@ use super::{assert_none, read, root, sources};
 /// JSON pointers and indexes by a string, such as `"/spec/nodeName"` and `pod["spec"]`. Use `skiff_objects`.
 const STRING_PATHS: usize = 1137;
 /// Those that name a part of an object.
-const ROOTED_STRING_PATHS: usize = 695;
+const ROOTED_STRING_PATHS: usize = 693;
 /// Searches in an object's text. They may skip work, and must decide nothing.
 const SUBSTRING_SEARCHES: usize = 49;
 /// `Result<_, String>`. Define an error type.
-const STRING_ERRORS: usize = 249;
+const STRING_ERRORS: usize = 248;
 /// `io::Error::other`, whose cause is only text.
-const OTHER_ERRORS: usize = 266;
+const OTHER_ERRORS: usize = 265;
 
 const ROOTS: [&str; 9] =
     ["metadata", "spec", "status", "data", "stringData", "type", "kind", "apiVersion", "items"];

@@ -29,9 +29,6 @@ pub(crate) fn holds<'a>(state: &'a State, namespace: &'a str) -> impl Iterator<I
 
 /// The hold of a Lease.
 pub(crate) fn hold_of(lease: &Object) -> Option<Hold> {
-    if !skiff_objects::may_contain(lease, Hold::ANNOTATION) {
-        return None;
-    }
     serde_json::from_str(&lease.annotation(Hold::ANNOTATION)?).ok()
 }
 

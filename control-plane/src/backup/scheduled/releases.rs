@@ -6,28 +6,22 @@ use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::State as Shared;
 use axum::response::Response;
+use axum::{Extension, extract::State as Shared};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::request::Parts;
 use serde_json::{Value, json};
-use skiff_api::exclusive::{self, Data};
 use skiff_api::{Key, Kind, Reason};
 use skiff_backup::wire::{Rehearsal, ReleaseData};
-use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::policy::release::{is_project_name, lease_of};
-use skiff_engine::policy::volume::bound_volume;
 use skiff_engine::rbac::Action;
-use skiff_objects::{Parse as _, Pod};
 use skiff_records::lease::{LEASE_PARAMETER, LeaseId};
 use tokio::sync::OwnedMutexGuard;
 
 use super::points::Project;
 use super::{Backups, policy};
-use crate::api::Api;
-use crate::api::exchange::Caller;
+use crate::api::{Api, exchange::Caller};
 use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::{bad_request, refuse};
 use crate::http::{progress::Progress, query::Query};
@@ -122,29 +116,6 @@ impl Project {
                 Value::Null
             }
         })
-    }
-
-    async fn is_untouched(&self, pod: &str) -> io::Result<bool> {
-        let state = self.state();
-        let Some(pod) = state.get(&Key::new(Kind::Pod, &self.namespace, pod)) else {
-            return Ok(false);
-        };
-        let request = format!("changed-since/{}", pod.meta().uid);
-        for (_, data) in exclusive::written(pod.parse::<Pod>().spec()) {
-            let Data::Claim(name) = data else {
-                return Ok(false);
-            };
-            let claim = state.get(&Key::new(Kind::PersistentVolumeClaim, &self.namespace, &name));
-            let volume = claim.and_then(|claim| bound_volume(&state, &claim.to_value()));
-            let Some(location) = volume.and_then(|volume| DataLocation::of(&volume.to_value()))
-            else {
-                return Ok(false);
-            };
-            if self.backups.transfer.walk(&location, &request).await?.as_bool() != Some(false) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
     }
 
     async fn begin_rehearsal(&self) -> io::Result<Rehearsal> {

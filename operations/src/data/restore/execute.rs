@@ -268,7 +268,7 @@ impl Restore<'_> {
             is_changed = replaced != live;
             if is_changed && when == When::InExchange {
                 // Its status may change while the data is copied.
-                rewrite::remove(&mut new, "/metadata", &["resourceVersion"]);
+                new.metadata_mut().set_resource_version("");
                 let request = Request::new("PUT", object_path(&item.key, None), &new);
                 self.deferred.writes.push((item.key.clone(), request));
             }

@@ -116,7 +116,7 @@ mod full {
                 finished() {{
                   rm ~/ordering; wait $orders; [ -s ~/taken ]
                   for volume in a c; do in_web "/busybox cat /$volume/orders" >~/stored; [ -z "$(grep -vxFf ~/stored ~/taken)" ] || unexpected 'every order'; done
-                  [ $(skiff get pvc -o yaml | grep -c 'skiff.io/converted') = 2 ]
+                  [ $(skiff get pvc -o yaml | grep -c 'skiff.io/replicated: .true') = 2 ]
                 }}
                 interrupt_everywhere 'v1 v1 v1 v1' 'v1 v1 v1 v1' $convert"#
             ),

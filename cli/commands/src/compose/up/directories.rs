@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{Kind, json};
 use skiff_client::request::object_path;
-use skiff_objects::Pod;
+use skiff_objects::{AnyObject as _, Pod};
 use skiff_operations::data::replace::{Goal, NewData, Pods, Replacement};
 use skiff_operations::release::carried::{self, MOVED_FROM};
 use skiff_operations::release::{Attempt, Stored, Target};
@@ -54,10 +54,9 @@ pub(super) async fn move_into_claims(
     }
     for (key, mut workload) in attempt.basis().live.clone() {
         if key.kind != Kind::Pod && carried::mount_claims(key.kind, &mut workload, moves) {
-            let patch = json!([{"op": "replace", "path": "/spec", "value": workload.get("spec")}]);
-            let mut request = Request::new("PATCH", object_path(&key, None), &patch);
-            request.content_type = Request::JSON_PATCH.to_owned();
-            replacement.writes.push(request);
+            // Its status changes while the data is copied.
+            workload.metadata_mut().set_resource_version("");
+            replacement.writes.push(Request::new("PUT", object_path(&key, None), &workload));
         }
     }
     Box::pin(claims::copy(cluster, &replacement, &sources)).await?;

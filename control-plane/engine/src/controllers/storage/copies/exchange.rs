@@ -83,6 +83,8 @@ pub enum Refused {
     TakenOver,
     #[error("pod {0} uses the data, and no controller would replace it; stop it first")]
     BarePod(String),
+    #[error("pod {0} uses the claim; add --restart-pods to replace it")]
+    InUse(String),
 }
 
 /// Makes the exchanges on a fork, which may have changes of their workloads. Returns all of that as one atomic write, which

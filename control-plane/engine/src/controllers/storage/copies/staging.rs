@@ -4,8 +4,9 @@
 use serde::{Deserialize, Serialize};
 use skiff_api::volume::Purpose;
 use skiff_api::{Key, Kind, Object};
-use skiff_objects::{Parse as _, may_contain};
+use skiff_objects::Parse as _;
 
+use super::exchange::Refused;
 use super::{CopiedClaim, delete, writes};
 use crate::{Draft, Stamper, State, Write};
 
@@ -23,7 +24,7 @@ pub enum Goal {
 }
 
 pub(super) fn is_staged(volume: &Object) -> bool {
-    may_contain(volume, STAGED) && volume.annotation(STAGED).is_some()
+    volume.annotation(STAGED).is_some()
 }
 
 /// The write that reserves a copy. It has the copy's key.
@@ -36,12 +37,13 @@ pub fn stage(
     node: Option<&str>,
     goal: Goal,
     stamper: &mut Stamper,
-) -> Result<Write, String> {
-    let subject = CopiedClaim::read(state, claim)?;
-    let [mut copy, _] = match goal {
-        Goal::Restore => subject.draft_copy(node, Purpose::Restore, stamper)?,
-        Goal::Conversion => subject.draft_conversion(node, stamper)?,
+) -> Result<Write, Refused> {
+    let subject = CopiedClaim::read(state, claim).map_err(Refused::Claim)?;
+    let drafts = match goal {
+        Goal::Restore => subject.draft_copy(node, Purpose::Restore, stamper),
+        Goal::Conversion => subject.draft_conversion(node, stamper),
     };
+    let [mut copy, _] = drafts.map_err(Refused::Claim)?;
     copy.annotate(STAGED, Some("true"));
     let mut all = writes([copy]);
     for volume in state.list(Kind::PersistentVolume, None) {

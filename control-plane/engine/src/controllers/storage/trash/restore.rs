@@ -7,7 +7,7 @@ use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, COPY_OF, TAKEN, USED};
 use skiff_api::{Key, Kind, Object};
 use skiff_objects::{AnyObject as _, Parse as _, PersistentVolume, PersistentVolumeClaim};
 
-use crate::controllers::storage::copies::exchange::{Exchange, Pods};
+use crate::controllers::storage::copies::exchange::{Exchange, Pods, Refused};
 use crate::controllers::storage::copies::{MOVING, swap_data};
 use crate::controllers::storage::inventory::{IMAGE, claim_of};
 use crate::object::names;
@@ -28,7 +28,7 @@ pub(super) fn restore(
     check_source(&source.to_value()).map_err(|why| format!("pv/{} {why}", source.key().name))?;
     let stored = state.get(key);
     if stored.is_some_and(|claim| bound_volume(state, &claim.to_value()).is_some()) {
-        check_users(state, key, restart_pods)?;
+        check_users(state, key, restart_pods).map_err(|error| error.to_string())?;
         let exchange = Exchange::of_claim(key, source, Pods::Users);
         let (write, _) = exchange.decide(state, stamper).map_err(|error| error.to_string())?;
         return write.ok_or_else(String::new);
@@ -200,15 +200,13 @@ fn take_data(volume: &mut Draft, source: &Object) {
 }
 
 /// Refuses unless the pods that use a claim may be replaced.
-fn check_users(state: &State, claim: &Key, restart_pods: bool) -> Result<(), String> {
+fn check_users(state: &State, claim: &Key, restart_pods: bool) -> Result<(), Refused> {
     for (pod, _) in active_users(state, claim) {
-        let name = &pod.key().name;
+        let name = pod.key().name.to_string();
         if pod.meta().controller().is_none() {
-            return Err(format!(
-                "pod {name} uses the claim, and no controller would replace it; delete it first"
-            ));
+            return Err(Refused::BarePod(name));
         } else if !restart_pods {
-            return Err(format!("pod {name} uses the claim; add --restart-pods to replace it"));
+            return Err(Refused::InUse(name));
         }
     }
     Ok(())
