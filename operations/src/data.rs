@@ -42,7 +42,8 @@ pub struct Session {
 }
 
 impl Session {
-    fn note(&self, text: impl Into<String>) {
+    /// Reports a step.
+    pub fn note(&self, text: impl Into<String>) {
         (self.observer)(Progress::Note(text.into()));
     }
 

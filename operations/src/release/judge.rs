@@ -12,6 +12,8 @@ use crate::objects::rollout::State;
 const BAD_ANSWER_MAX: Duration = Duration::from_secs(15);
 /// How long after the start of another program, such as a database, a ready service may restart because of that.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
+/// How long a new version must run after a restart to be ready. One without a health check is ready between its crashes.
+const STEADY_TIME: Duration = Duration::from_secs(3);
 /// A new version counts as broken at this exit, which it reaches in about ten seconds.
 const EXITS_MAX: i64 = 3;
 /// The same for a version that keeps a site down.
@@ -62,6 +64,8 @@ struct History {
     /// When it was first ready, and its restarts until then.
     ready: Option<(Duration, i64)>,
     bad_since: Option<Duration>,
+    /// When its restarts were last seen to rise, and to what.
+    last_restart: Option<(Duration, i64)>,
     /// Its exits while another program was starting.
     excused_exits: i64,
     keeps_exiting: bool,
@@ -107,6 +111,13 @@ impl Judge {
             _ if is_strict && is_stable && history.has_restarted(seen) => {
                 Verdict::Failed(Fault::Restarted)
             }
+            (State::Done(_), _)
+                if self.changed.contains_key(service) && !history.is_steady(now) =>
+            {
+                Verdict::Waiting(format!(
+                    "Waiting for {service} to keep running after its restart..."
+                ))
+            }
             (State::Done(_), _) => Verdict::Ready,
             (_, Some(answer)) if is_strict && history.bad_since.is_some_and(is_overdue) => {
                 let message = answer.message.clone();
@@ -138,6 +149,9 @@ impl History {
     fn note(&mut self, seen: &Seen, now: Duration) {
         self.has_served |= seen.is_serving;
         self.keeps_exiting |= seen.exits >= EXITS_MAX;
+        if seen.restarts > self.last_restart.map_or(0, |(_, restarts)| restarts) {
+            self.last_restart = Some((now, seen.restarts));
+        }
         if matches!(seen.state, State::Done(_)) {
             self.ready.get_or_insert((now, seen.restarts));
         }
@@ -152,6 +166,10 @@ impl History {
     fn excuse_failures(&mut self, seen: &Seen, now: Duration) {
         self.excused_exits = self.excused_exits.max(seen.exits);
         self.bad_since = self.bad_since.and(Some(now));
+    }
+
+    fn is_steady(&self, now: Duration) -> bool {
+        self.last_restart.is_none_or(|(at, _)| now.saturating_sub(at) >= STEADY_TIME)
     }
 
     fn is_starting(&self) -> bool {

@@ -217,6 +217,8 @@ pub(super) fn replacement(
                 .then_some(new);
         }
         (Kind::PersistentVolumeClaim | Kind::Pod | Kind::Job, _) => false,
+        // A project's list of releases stays, so that no number is used twice.
+        _ if meta.labels().has(skiff_records::release::LABEL) => false,
         (Kind::ConfigMap | Kind::Secret, name)
             if &*key.namespace == NAMESPACE && name.starts_with("skiff-") =>
         {

@@ -111,8 +111,9 @@ impl Switch {
             let recorded = recorded_answer(service, facts);
             self.baseline.grades.insert(service.name.clone(), recorded.unwrap_or_default());
             let must_ask = if service.starts_first() {
-                // A new pod's node asks the former version itself, but only after the migrations, which may break it.
-                migrates && recorded != Some(Grade::NoAnswer)
+                // A new pod's node asks the former version itself, but by then a migration or another service may have broken it.
+                let is_alone = self.judge.changed.keys().all(|name| *name == service.name);
+                (migrates || !is_alone) && recorded != Some(Grade::NoAnswer)
             } else {
                 // Its pods have started without a check, as after a failover.
                 recorded.is_none()
@@ -154,7 +155,9 @@ impl Switch {
             }
             (true, true) => {
                 let check = service.first_answer(&self.live, current);
-                if let Some((ingress, check)) = service.ingress().zip(check) {
+                if let Some((ingress, check)) = service.ingress().zip(check)
+                    && self.target.migrates(&self.live)
+                {
                     let ingress = ingress.key.clone();
                     self.baseline.survivors.push(Survivor {
                         service: name.clone(),

@@ -73,3 +73,14 @@ fn a_version_fails_only_if_nothing_else_explains_it() {
         assert_eq!(fault, expected, "{name}");
     }
 }
+
+#[test]
+fn a_new_version_is_not_ready_between_its_crashes() {
+    let mut judge = Judge::new(true);
+    judge.changed.insert("files".into(), "app".into());
+    let mut is_ready = |second| {
+        let verdict = judge.judge("files", &seen("restarted"), Duration::from_secs(second));
+        matches!(verdict, Verdict::Ready)
+    };
+    assert_eq!([is_ready(1), is_ready(3), is_ready(4)], [false, false, true]);
+}

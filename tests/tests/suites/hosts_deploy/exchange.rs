@@ -133,7 +133,9 @@ mod full {
                 until grep -q 'Restoring the data' ~/first; do kill -0 $first; sleep 0.01; done; kill -STOP $first
                 code v2; skiff compose up --build || {{ kill -9 $first; exit 1; }}
                 kill -CONT $first; if wait $first; then exit 1; fi
-                cat ~/first; grep 'taken over' ~/first; shows 'v2 v2 v2 v2'"
+                cat ~/first; grep 'taken over' ~/first; shows 'v2 v2 v2 v2'
+                skiff backup restore namespace/default --overwrite --restart-pods; shows 'v1 v1 v1 v1'
+                says 'current, but changed' skiff releases; grep '^2 ' ~/output"
             ),
         );
     }

@@ -101,7 +101,9 @@ services:
   status: {build: ., volumes: [uploads:/uploads], command: [/busybox, sh, -c, "trap exit TERM; echo $STATUS >/uploads/status; /busybox sleep 9999 & wait"]}
 END
             STATUS='200 OK' skiff compose up; serves v1-a
-            STATUS='500 Broken' exits 2 'web is unchanged, but fails' skiff compose up; cat ~/output; serves v1-a"#,
+            STATUS='500 Broken' exits 2 'web is unchanged, but fails' skiff compose up; cat ~/output; serves v1-a
+            echo WORD=-b >.env; sed -i 's/^  status: {/  web: {depends_on: [status], pre_start: !reset []}\n&/' compose.override.yaml
+            STATUS='500 Broken' exits 2 'gets 500' skiff compose up; serves v1-a"#,
         );
     }
 

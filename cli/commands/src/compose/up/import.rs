@@ -250,10 +250,10 @@ async fn copy(
     imports: &[Import],
     replacement: &Replacement,
 ) -> Result<Vec<Replaced>, CliError> {
-    let packer = &Packer::load(&session.client).await?;
+    let packer = &Packer::load(session).await?;
     let fill = |index: usize, copy| async move {
         if let Some(Import { volume, .. }) = imports.get(index) {
-            print::note(&format!("Copying the volume {volume}..."));
+            session.note(format!("Copying the volume {volume}..."));
             packer.copy(&session.client, volume, &format!("pv/{copy}")).await?;
         }
         Ok::<_, CliError>(())

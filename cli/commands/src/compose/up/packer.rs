@@ -8,13 +8,13 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use skiff_api::protocol;
 use skiff_client::{Client, Request, Upload};
 use skiff_image::packer::{self, ARCHITECTURE, COMMAND, ENVIRONMENT, VOLUME};
-use skiff_operations::data::transfer::next_chunk;
+use skiff_operations::Progress;
+use skiff_operations::data::{Session, transfer::next_chunk};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::docker::{docker, output};
 use crate::admin::volume::data;
 use crate::output::error::CliError;
-use crate::output::print;
 
 /// The label of the temporary image.
 const LABEL: &str = "io.skiff.import=true";
@@ -51,13 +51,13 @@ async fn program(client: &Client, architecture: &str) -> Result<Upload, CliError
 
 impl Packer {
     /// Loads the image into Docker.
-    pub(super) async fn load(client: &Client) -> Result<Self, CliError> {
+    pub(super) async fn load(session: &Session) -> Result<Self, CliError> {
         let refused =
             || CliError::Failed("Docker cannot load the program that reads its volumes".into());
         let printed =
             output(&["version", "--format={{.Server.Arch}}"]).await.ok_or_else(refused)?;
-        let mut files = program(client, String::from_utf8_lossy(&printed).trim()).await?;
-        print::note("Loading a temporary image into Docker...");
+        let mut files = program(&session.client, String::from_utf8_lossy(&printed).trim()).await?;
+        (session.observer)(Progress::Waiting("Loading a temporary image into Docker...".into()));
         let label = format!("--change=LABEL {LABEL}");
         let mut import = docker(&["import", &label, &format!("--change=ENV {ENVIRONMENT}"), "-"]);
         let mut import =
