@@ -269,14 +269,18 @@ impl Record {
     }
 
     /// Since the last good release, the first attempt that has started a migration, and the first that has given a service
-    /// with files a new image. Only their restore points lack those changes.
+    /// with files a new image. Only their restore points lack those changes. A migration that was not seen to end may never
+    /// have run, so the first that was seen counts too.
     pub fn first_changes_of_data(&self) -> impl Iterator<Item = &Release> {
-        let migrated = self.attempts().filter(|release| !release.migrations.is_empty()).last();
+        let started = self.attempts().filter(|release| !release.migrations.is_empty()).last();
+        let has_ended = |migration: &Migration| migration.succeeded.is_some();
+        let ended =
+            self.attempts().filter(|release| release.migrations.iter().any(has_ended)).last();
         let opened = self
             .attempts()
             .filter(|release| release.opens_data && release.step >= Step::Switch)
             .last();
-        migrated.into_iter().chain(opened)
+        [started, ended, opened].into_iter().flatten()
     }
 
     /// The pods of the attempts' migrations that were not seen to end.

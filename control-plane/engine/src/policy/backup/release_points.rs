@@ -233,13 +233,15 @@ mod tests {
         let mut world = World::new(1);
         let mut points = Points::of(&world.state, "d", "app").unwrap().unwrap();
         let mut record = release::Record::default();
-        for number in 1..=7 {
+        for number in 1..=8 {
             let outcome =
                 if number <= 2 { release::Outcome::Succeeded } else { release::Outcome::Failed };
+            // The migration of attempt 3 may never have run.
+            let succeeded = (number != 3).then_some(number <= 2);
             let entry = release::Release {
                 number,
                 outcome,
-                migrations: vec![release::Migration::default()],
+                migrations: vec![release::Migration { succeeded, ..release::Migration::default() }],
                 ..release::Release::default()
             };
             let time = world.now.rfc3339();
@@ -257,10 +259,10 @@ mod tests {
             thin(&mut points, &world.state, world.now.after(Duration::from_secs(hours * 3600)));
             points.items.iter().map(|point| point.before.number).collect::<Vec<_>>()
         };
-        assert_eq!(kept(47, Points::expire), [1, 2, 3, 4, 5, 6, 7]);
-        assert_eq!(kept(1, Points::make_room), [3, 5, 6, 7]);
-        assert_eq!(kept(49, Points::expire), [3, 5, 6, 7]);
-        assert_eq!(kept(1000, Points::expire), [3]);
+        assert_eq!(kept(47, Points::expire), [1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(kept(1, Points::make_room), [3, 4, 6, 7, 8]);
+        assert_eq!(kept(49, Points::expire), [3, 4, 6, 7, 8]);
+        assert_eq!(kept(1000, Points::expire), [3, 4]);
     }
 
     #[test]
