@@ -165,8 +165,8 @@ fn an_interrupted_copy_is_continued(cluster: &Cluster, older: &Value) {
     let (mut restore, api) =
         (Process::start("restore", &mut command, cluster.temp_dir()), cluster.api());
     wait::closely("a volume is reserved", PODS_MAX, || {
-        let records = api.get("/api/v1/namespaces/kube-system/configmaps").to_string();
-        records.contains("pvc-").then_some(()).ok_or_else(|| restore.log())
+        let volumes = api.get("/api/v1/persistentvolumes").to_string();
+        volumes.contains("skiff.io/staged").then_some(()).ok_or_else(|| restore.log())
     });
     restore.kill();
 

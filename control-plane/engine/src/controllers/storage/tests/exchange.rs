@@ -105,16 +105,14 @@ fn held_pods_start_again_when_the_lease_expires_and_the_exchange_is_then_refused
     world.apply(vec![write]);
     exchange.hold = Some((id, hold));
     assert!(decide(&mut world, &exchange).is_err(), "the pod still stops");
-    let scheduled = |world: &mut World| {
-        for _ in 0..2 {
-            world.run_agent();
-            world.settle();
-        }
-        world.active().iter().filter(|pod| pod.pod().unwrap().node.is_some()).count()
+    let may_start = |world: &mut World| {
+        world.reap();
+        world.settle();
+        crate::schedule::explain(&world.state, &world.active()[0]).is_ok()
     };
-    assert_eq!(scheduled(&mut world), 0);
+    assert!(!may_start(&mut world));
     assert!(decide(&mut world, &exchange).is_ok());
     world.now = world.now.after(LEASE_DURATION);
-    assert_eq!(scheduled(&mut world), 1);
+    assert!(may_start(&mut world));
     assert!(matches!(decide(&mut world, &exchange), Err(Refused::HoldEnded)));
 }
