@@ -31,6 +31,7 @@ END
 in_web() { skiff compose exec -T web /busybox sh -c "$1"; }
 
 # So that copying takes a while.
+# shellcheck disable=SC2016 # The container's shell expands them.
 add_files() { in_web 'for n in $(/busybox seq 1500); do echo $n >/b/$n; done'; }
 
 # mark WORD: the site has written other data.
@@ -58,11 +59,11 @@ docker_volume() {
 # interrupt_everywhere BEFORE AFTER COMMAND...: ends the command with SIGINT and with SIGKILL, each at ten moments of its
 # run. The caller defines `reset`, which brings the page BEFORE back, and may define `finished`, a further check.
 interrupt_everywhere() {
-  local before=$1 after=$2 began millis=600000 moment=20 signal delay code
+  before=$1 after=$2 millis=600000 moment=20
   shift 2
-  while ((moment > 0)); do
+  while [ "$moment" -gt 0 ]; do
     reset; shows "$before"
-    if ((moment % 2)); then signal=INT; else signal=KILL; fi
+    if [ $((moment % 2)) = 1 ]; then signal=INT; else signal=KILL; fi
     delay=$((millis * moment / 22)); code=0; began=$(date +%s%3N)
     timeout -s "$signal" "$((delay / 1000)).$(printf %03d $((delay % 1000)))" "$@" >~/interrupted 2>&1 || code=$?
     if [ "$code" = 0 ]; then
