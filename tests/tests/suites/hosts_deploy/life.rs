@@ -44,7 +44,7 @@ volumes: {data: }"#;
     let mut developer = with_nodes(1, services);
     let runs = r#"runs() { same "$(inside server 'wc -l </data/runs')" $1; says Completed skiff get pods -l app=once; }"#;
     let script = "skiff compose up; soon runs 1; soon says 'All is well' skiff status
-        inside server 'kill -HUP 1'; soon says ' 1 (' skiff get pods -l app=server; soon runs 1
+        inside server 'kill -HUP 1' || true; soon says ' 1 (' skiff get pods -l app=server; soon runs 1
         skiff compose start once; soon runs 2; skiff compose restart once; soon runs 3; skiff compose up; soon runs 4";
     run(&developer, &format!("{runs}\n{script}"));
     developer.world.dockerd(0).restart_as(Version::Newest);
