@@ -29,7 +29,7 @@ pub use emit::{to_yaml, to_yaml_with};
 pub use encoding::to_text;
 pub use nesting::{Costly, check_cost};
 pub use read::{parse, parse_value};
-pub use slips::warnings;
+pub use slips::{Slip, cause_of_error, misleading_space, warnings};
 
 use crate::kind::Kind;
 

@@ -9,7 +9,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 /// Maximum size of a file that is read. A larger one would exceed the object size limit of both Skiff and etcd.
-const FILE_MAX: u64 = 3 << 20;
+pub(super) const FILE_MAX: u64 = 3 << 20;
 
 pub(super) const STDIN: &str = "/dev/stdin";
 
@@ -25,7 +25,9 @@ pub(super) enum PathEntry {
     Directory(Vec<String>),
     /// A pipe or standard input, which has not been opened, with its full path.
     Stream(PathBuf),
-    /// A socket, a device, or a file that is too large to read.
+    /// A file or a stream that is too large to read.
+    TooLarge,
+    /// A socket or a device.
     Other,
     /// The path does not exist.
     Missing,
@@ -77,8 +79,11 @@ fn read_path(path: &Path) -> io::Result<PathEntry> {
     if found.file_type().is_fifo() {
         return Ok(PathEntry::Stream(path.to_owned()));
     }
-    if !found.is_file() || found.len() > FILE_MAX {
+    if !found.is_file() {
         return Ok(PathEntry::Other);
+    }
+    if found.len() > FILE_MAX {
+        return Ok(PathEntry::TooLarge);
     }
     let mut content = Vec::new();
     File::open(path)?.take(FILE_MAX).read_to_end(&mut content)?;
@@ -99,7 +104,7 @@ pub(super) fn stream(path: &Path) -> io::Result<PathEntry> {
         if path == Path::new(STDIN) { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut file = LocalFile::default();
     let size = source.take(FILE_MAX + 1).read_to_end(&mut file.content)?;
-    let found = if size as u64 > FILE_MAX { PathEntry::Other } else { PathEntry::File(file) };
+    let found = if size as u64 > FILE_MAX { PathEntry::TooLarge } else { PathEntry::File(file) };
     known.insert(path.to_owned(), found.clone());
     Ok(found)
 }

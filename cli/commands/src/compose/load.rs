@@ -10,6 +10,7 @@ mod yaml;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use skiff_api::manifest::Place;
 
 pub(super) use origins::{ORIGINS, Origins};
 pub(super) use variables::{Lookup, Variables};
@@ -19,7 +20,7 @@ use super::files::{self, PathEntry, PathReader};
 use super::item::Item;
 use crate::json;
 use crate::output::error::CliError;
-use yaml::Document;
+use yaml::{Document, Unreadable};
 
 /// Maximum nesting depth of `include` and `extends`. Real files stay far below it; the limit exists to stop cycles.
 const DEPTH_MAX: usize = 32;
@@ -57,7 +58,15 @@ struct Scope<'a> {
     /// The directory that relative paths start from.
     dir: &'a Path,
     variables: &'a Variables,
-    depth: usize,
+}
+
+/// Why a reference is not followed.
+#[derive(Debug, thiserror::Error)]
+enum TooDeep {
+    #[error("it leads back to itself")]
+    Cycle,
+    #[error("include and extends are nested more than {DEPTH_MAX} deep")]
+    Chain,
 }
 
 /// Reads Compose files.
@@ -66,12 +75,14 @@ pub(super) struct Loader<'a> {
     remarks: &'a Diagnostics,
     texts: Vec<(String, String)>,
     reads: usize,
+    /// The files and services that are being included or extended, outermost first.
+    chain: Vec<String>,
 }
 
 impl<'a> Loader<'a> {
     /// Creates a loader.
     pub(super) fn new(read_path: PathReader<'a>, remarks: &'a Diagnostics) -> Self {
-        Self { read_path, remarks, texts: Vec::new(), reads: 0 }
+        Self { read_path, remarks, texts: Vec::new(), reads: 0, chain: Vec::new() }
     }
 
     /// The last top-level `name` in `files`; empty if there is none.
@@ -104,7 +115,7 @@ impl<'a> Loader<'a> {
         files: &[SourceFile],
         variables: &Variables,
     ) -> Result<Value, CliError> {
-        self.project(files, Scope { dir: Path::new(""), variables, depth: 0 })
+        self.project(files, Scope { dir: Path::new(""), variables })
     }
 
     /// Adds the variables of `files`, or else of the `.env` in `dir`, to `variables`. Existing ones take precedence.
@@ -162,10 +173,25 @@ impl<'a> Loader<'a> {
                 .error(format!("include and extends refer to files more than {READS_MAX} times")));
         }
         let text = read_text(self.read_path, file)?;
-        let documents = yaml::parse(&text).map_err(|why| file.error(why));
+        let documents = yaml::parse(&text).map_err(|why| match why {
+            Unreadable::Slip { line, remedy } => CliError::Document {
+                place: Place { file: file.name.as_str().into(), line, column: None },
+                message: remedy.to_owned(),
+            },
+            Unreadable::Costly(_) | Unreadable::Syntax(_) => file.error(why),
+        });
         self.texts.retain(|(name, _)| *name != file.name);
         self.texts.push((file.name.clone(), text));
         documents
+    }
+
+    /// Follows a reference. Only the limit ends a cycle, because two relative paths may just look alike.
+    fn descend(&mut self, link: String) -> Result<(), TooDeep> {
+        if self.chain.len() == DEPTH_MAX {
+            return Err(if self.chain.contains(&link) { TooDeep::Cycle } else { TooDeep::Chain });
+        }
+        self.chain.push(link);
+        Ok(())
     }
 
     /// The documents of a file, interpolated and normalized.
@@ -174,9 +200,6 @@ impl<'a> Loader<'a> {
         file: &SourceFile,
         scope: Scope<'_>,
     ) -> Result<Vec<Document>, CliError> {
-        if scope.depth > DEPTH_MAX {
-            return Err(file.error("include or extends is cyclic or nested too deeply"));
-        }
         let mut documents = self.parse(file)?;
         for Document { value, .. } in &mut documents {
             if !value.is_object() {
@@ -219,8 +242,10 @@ impl<'a> Loader<'a> {
             let (dir, variables) =
                 (dir.as_deref().unwrap_or(first.dir()), &mut scope.variables.clone());
             self.add_variables(&env_files, dir, variables)?;
-            let mut below =
-                self.project(&files, Scope { dir, variables, depth: scope.depth + 1 })?;
+            self.descend(files::normalize_path(&first.path))
+                .map_err(|why| first.error(format!("include: {why}")))?;
+            let mut below = self.project(&files, Scope { dir, variables })?;
+            self.chain.pop();
             merge::reset(&mut below, &[], &document.resets);
             merge::merge(&[], &mut below, document.value.take());
             document.value = below;
@@ -234,7 +259,7 @@ impl<'a> Loader<'a> {
         document: &Document,
         name: &str,
         file: &SourceFile,
-        mut scope: Scope<'_>,
+        scope: Scope<'_>,
     ) -> Result<Value, CliError> {
         let found = json::at(&document.value, "/services").get(name).cloned();
         let mut service = found.ok_or_else(|| {
@@ -247,10 +272,8 @@ impl<'a> Loader<'a> {
         let wrong = |why: &str| file.error(format!("services.{name}.extends: {why}"));
         let base = extends.get("service").unwrap_or(&extends).as_str();
         let base = base.ok_or_else(|| wrong("a service name is required"))?;
-        scope.depth += 1;
-        if scope.depth >= DEPTH_MAX {
-            return Err(wrong("cyclic or nested too deeply"));
-        }
+        self.descend(format!("{}:{name}", files::normalize_path(&file.path)))
+            .map_err(|why| wrong(&why.to_string()))?;
         let mut below = match extends.get("file").and_then(Value::as_str) {
             None => self.extended(document, base, file, scope)?,
             Some(path) => {
@@ -265,6 +288,7 @@ impl<'a> Loader<'a> {
                 self.extended(&other, base, &file, scope)?
             }
         };
+        self.chain.pop();
         merge::reset(&mut below, &["services", name], &document.resets);
         merge::merge(&["services", name], &mut below, service);
         Ok(below)
@@ -333,9 +357,9 @@ fn read_text(read_path: PathReader<'_>, file: &SourceFile) -> Result<String, Cli
                 .ok_or_else(|| file.error("not valid UTF-8"))?;
             Ok(text.trim_start_matches('\u{feff}').to_owned())
         }
-        PathEntry::Directory(_) | PathEntry::Stream(_) | PathEntry::Other => {
-            Err(file.error("not a regular file or a pipe, or too large"))
-        }
+        PathEntry::Directory(_) => Err(file.error("is a directory")),
+        PathEntry::TooLarge => Err(file.error(format!("exceeds {} MiB", files::FILE_MAX >> 20))),
+        PathEntry::Stream(_) | PathEntry::Other => Err(file.error("not a regular file or a pipe")),
         PathEntry::Missing if file.name.contains("://") => {
             Err(file.error("only local files are supported"))
         }

@@ -14,6 +14,7 @@ use super::load::{Loader, SourceFile, Variables};
 use super::project::ProjectName;
 
 mod extension;
+mod loading;
 mod release;
 mod storage;
 
@@ -327,26 +328,4 @@ services:
     let near = "my-db→my-db database→my-db db→my-db main-db→my-db once→once web→web";
     assert_eq!(services(&[]), near);
     assert_eq!(services(&["far"]), format!("a→a {near} far→far"));
-}
-
-#[test]
-fn cycles_and_missing_services_are_refused() {
-    let circles = [
-        (
-            "include: compose.yaml",
-            "error: compose.yaml: include or extends is cyclic or nested too deeply",
-        ),
-        (
-            "services: {a: {extends: b}, b: {extends: a}}",
-            "error: compose.yaml: services.b.extends: cyclic or nested too deeply",
-        ),
-        (
-            "services: {a: {extends: b}}",
-            "error: compose.yaml: cannot extend service \"b\": it is not defined",
-        ),
-    ];
-    for (text, expected) in circles {
-        let (_, remarks) = converted(&[("compose.yaml", text)], &[]);
-        assert_eq!(remarks, [expected], "{text}");
-    }
 }

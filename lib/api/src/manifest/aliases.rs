@@ -29,7 +29,10 @@ impl Budget {
     /// Charges the budget for a value of `bytes` bytes plus its punctuation.
     fn spend<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
         let left = self.0.checked_sub(bytes + 2);
-        self.0 = left.ok_or_else(|| E::custom("document contains excessive aliasing"))?;
+        self.0 = left.ok_or_else(|| {
+            let mib = GROWTH_MAX >> 20;
+            E::custom(format!("document contains excessive aliasing: it grows by over {mib} MiB"))
+        })?;
         Ok(())
     }
 }

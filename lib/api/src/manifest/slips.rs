@@ -12,11 +12,12 @@ const TEMPLATE_REMEDY: &str =
 const TAB_REMEDY: &str = "replace the tab with spaces; YAML cannot be indented with tabs";
 
 /// A line, starting at 1, and how to correct it.
-pub(super) type Slip = (usize, &'static str);
+pub type Slip = (usize, &'static str);
 
 /// The first no-break space that stands for an indentation, or for the space after a key or a dash. The parser may accept
 /// such a text, with a meaning that nobody intends.
-pub(super) fn misleading_space(text: &str) -> Option<Slip> {
+#[must_use]
+pub fn misleading_space(text: &str) -> Option<Slip> {
     if !text.contains(NO_BREAK_SPACE) {
         return None;
     }
@@ -39,7 +40,8 @@ pub(super) fn misleading_space(text: &str) -> Option<Slip> {
 }
 
 /// The slip that explains a syntax error in the line `failed`.
-pub(super) fn cause_of_error(text: &str, failed: usize) -> Option<Slip> {
+#[must_use]
+pub fn cause_of_error(text: &str, failed: usize) -> Option<Slip> {
     let is_fence = |line: &str| line.starts_with("```") || line.starts_with("~~~");
     if let Some(index) = text.lines().position(is_fence) {
         return Some((index + 1, FENCE_REMEDY));

@@ -158,7 +158,7 @@ fn refer(kind: Kind, name: String, files: &Files, mount: &mut Mount<'_>) -> Obje
     Object { name, source: json!({source: Value::from(volume)}) }
 }
 
-/// The content of a config or secret. A file that is too large for an object counts as [`PathEntry::Other`].
+/// The content of a config or secret. A file that is too large for an object counts as [`PathEntry::TooLarge`].
 fn read(definition: &mut Fields<'_>, context: &Context<'_>) -> Option<PathEntry> {
     if let Some(item) = definition.take("file") {
         let path = item.text()?;
@@ -168,7 +168,7 @@ fn read(definition: &mut Fields<'_>, context: &Context<'_>) -> Option<PathEntry>
             }
             Err(why) => item.error(format!("cannot read the file {path}: {why}")),
             Ok(PathEntry::File(file)) if !fits(&Files::from([(path.clone(), file.clone())])) => {
-                return Some(PathEntry::Other);
+                return Some(PathEntry::TooLarge);
             }
             Ok(found) => return Some(found),
         }
@@ -228,6 +228,7 @@ pub(super) fn small_files(path: &Path, found: PathEntry, look: PathReader<'_>) -
         PathEntry::File(_)
         | PathEntry::Directory(_)
         | PathEntry::Stream(_)
+        | PathEntry::TooLarge
         | PathEntry::Other
         | PathEntry::Missing => None,
     };

@@ -84,7 +84,7 @@ fn interpolate_into(
         } else if let Some(inner) = after.strip_prefix('{') {
             let (inner, after) = split_at_brace(inner)
                 .ok_or_else(|| format!("{text:?}: missing }} after a variable"))?;
-            let depth = depth.checked_sub(1).ok_or("variable defaults are nested too deeply")?;
+            let depth = depth.checked_sub(1).ok_or_else(|| format!("variable defaults are nested more than {DEPTH_MAX} deep"))?;
             interpolate_braced(inner, variables, depth, out)?;
             rest = after;
         } else {

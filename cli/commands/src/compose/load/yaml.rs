@@ -9,12 +9,13 @@ use serde::de::{
     Visitor,
 };
 use serde_json::{Map, Value, json};
+use skiff_api::manifest::{self, Costly, Slip};
 
-/// The most that aliases may add to a file's values, in bytes.
-const GROWTH_MAX: usize = 32 << 20;
+/// The most bytes of keys and strings in a file, with its aliases expanded.
+const BYTES_MAX: usize = 32 << 20;
 
-/// The bytes that are counted for each value besides its text.
-const VALUE_BYTES: usize = 32;
+/// The most values in a file, with its aliases expanded. Each takes memory, also without any text.
+const VALUES_MAX: usize = 1_000_000;
 
 /// While parsing, a tagged value is a mapping with the tag as its only key.
 const RESET: &str = "!reset";
@@ -28,21 +29,43 @@ pub(super) struct Document {
     pub resets: Vec<Vec<String>>,
 }
 
+/// Why a text is not read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unreadable {
+    #[error("line {line}: {remedy}")]
+    Slip { line: usize, remedy: &'static str },
+    #[error(transparent)]
+    Costly(#[from] Costly),
+    #[error(transparent)]
+    Syntax(serde_yaml::Error),
+}
+
+impl From<Slip> for Unreadable {
+    fn from((line, remedy): Slip) -> Self {
+        Self::Slip { line, remedy }
+    }
+}
+
 /// Parses the non-empty documents of a file.
-pub(super) fn parse(text: &str) -> Result<Vec<Document>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<Document>, Unreadable> {
     // The YAML parser rejects JSON that is indented with tabs.
     if let Ok(value @ Value::Object(_)) = serde_json::from_str(text) {
         return Ok(vec![Document { value, resets: Vec::new() }]);
     }
-    skiff_api::manifest::check_cost(text.as_bytes()).map_err(|why| why.to_string())?;
-    let unique = skiff_api::manifest::with_unique_anchors(text);
+    manifest::check_cost(text.as_bytes())?;
+    if let Some(slip) = manifest::misleading_space(text) {
+        return Err(slip.into());
+    }
+    let explain = |error: serde_yaml::Error| {
+        let line = error.location().map_or(0, |location| location.line());
+        manifest::cause_of_error(text, line).map_or(Unreadable::Syntax(error), Unreadable::from)
+    };
+    let unique = manifest::with_unique_anchors(text);
     let text = unique.as_deref().unwrap_or(text);
-    // Without aliases, a value takes at least two bytes of the file.
-    let bytes_left = &Cell::new(GROWTH_MAX + text.len() / 2 * (VALUE_BYTES + 2));
+    let reader = Reader { text, bytes: &Cell::new(0), values: &Cell::new(0) };
     let mut documents = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
-        let value = Reader { text, bytes_left }.deserialize(document);
-        let (mut value, mut resets) = (value.map_err(|why| why.to_string())?, Vec::new());
+        let (mut value, mut resets) = (reader.deserialize(document).map_err(explain)?, Vec::new());
         if untag(&mut value, &mut Vec::new(), &mut resets) && !value.is_null() {
             documents.push(Document { value, resets });
         }
@@ -76,13 +99,20 @@ fn untag(value: &mut Value, path: &mut Vec<String>, resets: &mut Vec<Vec<String>
 #[derive(Clone, Copy)]
 struct Reader<'a> {
     text: &'a str,
-    bytes_left: &'a Cell<usize>,
+    /// What has been read so far.
+    bytes: &'a Cell<usize>,
+    values: &'a Cell<usize>,
 }
 
 impl Reader<'_> {
     fn spend<E: Error>(self, bytes: usize) -> Result<(), E> {
-        let left = self.bytes_left.get().checked_sub(bytes);
-        self.bytes_left.set(left.ok_or_else(|| E::custom("document contains excessive aliasing"))?);
+        self.bytes.set(self.bytes.get() + bytes);
+        if self.bytes.get() > BYTES_MAX {
+            let mib = BYTES_MAX >> 20;
+            return Err(E::custom(format!(
+                "with its aliases expanded, the file exceeds {mib} MiB"
+            )));
+        }
         Ok(())
     }
 
@@ -98,7 +128,12 @@ impl<'de> DeserializeSeed<'de> for Reader<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        self.spend(VALUE_BYTES)?;
+        self.values.set(self.values.get() + 1);
+        if self.values.get() > VALUES_MAX {
+            return Err(D::Error::custom(format!(
+                "with its aliases expanded, the file has more than {VALUES_MAX} values"
+            )));
+        }
         deserializer.deserialize_any(self)
     }
 }
@@ -224,16 +259,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_without_aliases_has_no_excessive_aliasing() {
-        let list = format!("a: [{}]", "a,".repeat(GROWTH_MAX / VALUE_BYTES));
-        assert_eq!(parse(&list).unwrap().len(), 1);
-    }
-
-    #[test]
     fn hostile_files_end_at_a_limit() {
-        let large = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a,".repeat(99));
-        for text in [&large, &"[".repeat(99_999), "a: &a [*a]"] {
-            assert!(parse(text).is_err(), "{}", &text[..9]);
+        let repeated = |value: &str, times| format!("a: &a {value}\nb: [{}]", "*a,".repeat(times));
+        let mebibyte = "x".repeat(1 << 20);
+        let list = format!("[{}]", "0,".repeat(20_000));
+        parse(&repeated(&mebibyte, 30)).unwrap();
+        for (name, text, expected) in [
+            ("a long string", repeated(&mebibyte, 32), "exceeds 32 MiB"),
+            ("many values", repeated(&list, 50), "more than 1000000 values"),
+            ("brackets", "[".repeat(99_999), "more than 128 deep"),
+            ("an alias in itself", "a: &a [*a]".to_owned(), "recursion limit"),
+        ] {
+            let error = parse(&text).unwrap_err().to_string();
+            assert!(error.contains(expected), "{name}: {error}");
         }
     }
 }
