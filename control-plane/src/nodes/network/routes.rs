@@ -1,6 +1,6 @@
 //! `GET /skiff/v1/network/routes?namespace=N` returns what `skiff gateway routes` needs from outside a namespace:
-//! `{"ingressClasses": […], "sharedHosts": […], "refusedHosts": […], "acme": {…}}`. A shared host is one that an Ingress in
-//! another namespace names too; nothing else about that Ingress is revealed. A refused one belongs to another namespace.
+//! `{"ingressClasses": […], "sharedHosts": […], "refusedHosts": […], "acme": {…}, "virtualIp": …}`. A shared host is one that an
+//! Ingress in another namespace names too; nothing else about that Ingress is revealed. A refused one belongs to another namespace.
 //! It needs `list` on `ingresses/routes` in the namespace.
 
 use std::collections::BTreeSet;
@@ -11,6 +11,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
 use skiff_api::{Kind, Object, protocol};
+use skiff_engine::controllers::network::addresses;
 use skiff_engine::policy::host_names;
 use skiff_engine::{State, rbac::Action};
 use skiff_objects::{ConfigMap, Ingress, Parse as _};
@@ -43,6 +44,7 @@ async fn inputs(
         "sharedHosts": shared_hosts(&state, namespace),
         "refusedHosts": host_names::refused(&state, namespace),
         "acme": acme(&state),
+        "virtualIp": addresses::virtual_ip_of_gateways(&state),
     })))
 }
 

@@ -22,6 +22,7 @@ use crate::compose::{marks, text};
 use crate::json;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
 use crate::output::print;
+use crate::output::table::non_empty_or;
 
 /// How long an Ingress may take to get the gateways' addresses.
 const ADDRESS_WAIT: Duration = Duration::from_secs(30);
@@ -271,18 +272,19 @@ async fn until_served(
 ) -> Result<(), CliError> {
     let key = cluster.key(Kind::Ingress, &site.name);
     let ingress = until_addressed(cluster, &key).await?;
-    check_owner(cluster, &key, site).await?;
-    let addresses: Vec<_> = Ingress::of(&ingress)
+    let inputs = inputs(cluster).await?;
+    check_owner(cluster, &key, site, &inputs).await?;
+    let gateways = Ingress::of(&ingress)
         .status()
         .load_balancer()
         .ingress()
         .iter()
-        .map(|ingress| ingress.ip())
+        .map(|entry| non_empty_or(entry.ip(), entry.hostname()))
         .collect();
+    let addresses = dns_targets(site.is_public(), gateways, json::text(&inputs, "/virtualIp"));
     let hosts = site.hosts.join(" and ");
     print::note(&format!("DNS must lead {hosts} to {}", addresses.join(", ")));
-    let is_private = |text: &&str| text.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private());
-    if site.is_public() && addresses.iter().all(is_private) {
+    if site.is_public() && addresses.iter().all(|address| is_private(address)) {
         print::note(
             "That is private. If the machine is behind NAT, use its public address, which `--node-external-ip` tells its agent.",
         );
@@ -295,6 +297,21 @@ async fn until_served(
         sleep(skiff_node_contract::SECRET_POLL_INTERVAL + Duration::from_secs(1)).await;
     }
     Ok(())
+}
+
+/// Where a site's names must lead. The virtual IP outlasts a machine, but a private one is no substitute for the public
+/// addresses of a public site.
+fn dns_targets<'a>(is_public: bool, gateways: Vec<&'a str>, virtual_ip: &'a str) -> Vec<&'a str> {
+    let has_public = gateways.iter().any(|address| !is_private(address));
+    if virtual_ip.is_empty() || is_public && has_public && is_private(virtual_ip) {
+        gateways
+    } else {
+        vec![virtual_ip]
+    }
+}
+
+fn is_private(address: &str) -> bool {
+    address.parse().is_ok_and(|ip: Ipv4Addr| ip.is_private())
 }
 
 async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError> {
@@ -311,10 +328,14 @@ async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError
 }
 
 /// Fails if another namespace has a host name, and the diagnosis objects to that.
-async fn check_owner(cluster: &Cluster, key: &Key, site: &Site) -> Result<(), CliError> {
-    let inputs = inputs(cluster).await?;
+async fn check_owner(
+    cluster: &Cluster,
+    key: &Key,
+    site: &Site,
+    inputs: &Value,
+) -> Result<(), CliError> {
     let Some(host) =
-        json::texts(&inputs, "/sharedHosts").find(|host| site.hosts.iter().any(|own| own == host))
+        json::texts(inputs, "/sharedHosts").find(|host| site.hosts.iter().any(|own| own == host))
     else {
         return Ok(());
     };
@@ -372,5 +393,24 @@ async fn until_certified(
             return Err(CliError::Timeout { message, code: EXIT_TIMEOUT });
         }
         sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_lead_to_the_virtual_ip_if_visitors_reach_it() {
+        let (private, public) = (["10.0.0.1", "10.0.0.2"], ["203.0.113.1", "203.0.113.2"]);
+        for (name, is_public, gateways, virtual_ip, expected) in [
+            ("none", true, private, "", &private[..]),
+            ("a private network", true, private, "10.0.0.9", &["10.0.0.9"]),
+            ("a public network", true, public, "203.0.113.9", &["203.0.113.9"]),
+            ("only for the API", true, public, "10.0.0.9", &public),
+            ("a private site", false, public, "10.0.0.9", &["10.0.0.9"]),
+        ] {
+            assert_eq!(dns_targets(is_public, gateways.into(), virtual_ip), expected, "{name}");
+        }
     }
 }

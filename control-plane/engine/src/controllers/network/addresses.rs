@@ -31,7 +31,7 @@ use crate::state::stamp::Stamper;
 use crate::state::{State, accepts_new_objects};
 
 pub use self::choice::requests_address;
-pub use self::holders::{HOLDERS, holders, witnesses};
+pub use self::holders::{HOLDERS, holders, virtual_ip_of_gateways, witnesses};
 
 /// The controller's name in Events, as in Kubernetes.
 const SOURCE: &str = "service-controller";

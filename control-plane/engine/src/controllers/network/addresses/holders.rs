@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde_json::json;
-use skiff_api::Kind;
+use skiff_api::{Key, Kind, gateway};
 use skiff_objects::{ConfigMap, Parse as _};
 
 use super::hosts::Host;
@@ -53,6 +53,14 @@ pub fn holders(state: &State) -> BTreeMap<Ipv4Addr, String> {
         .entries()
         .filter_map(|(address, node)| Some((address.parse().ok()?, node.as_str()?.to_owned())));
     parsed.collect()
+}
+
+/// The virtual IP, if a node with an approved gateway holds it.
+#[must_use]
+pub fn virtual_ip_of_gateways(state: &State) -> Option<Ipv4Addr> {
+    let address = floating::virtual_ip(state)?;
+    let node = state.get(&Key::new(Kind::Node, "", holders(state).get(&address)?))?;
+    (node.meta().labels.get(gateway::APPROVED) == Some("true")).then_some(address)
 }
 
 /// Addresses of running nodes in the subnet of each floating address.
