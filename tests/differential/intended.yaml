@@ -10,8 +10,10 @@
   - "only Skiff refuses *spec.dataSource*: Forbidden: not supported*"
 - text: >-
     These values, which cannot work, are refused: a name over 253 bytes, an invalid label in a `jobTemplate`, an
-    EndpointSlice's port out of range, a relative path in a PersistentVolume, and a resource metric other than CPU and memory.
+    EndpointSlice's port out of range, a relative path in a PersistentVolume, a resource metric other than CPU and memory, and a
+    change to a workload after which nodes would refuse its pods.
   lines:
+  - "only Skiff refuses *spec.template: Forbidden: *the pod will not start*"
   - "only Skiff refuses *.name: Invalid value: *: must be no more than 253 bytes"
   - "only Skiff refuses CronJob spec.jobTemplate.metadata.labels: *"
   - "only Skiff refuses EndpointSlice ports[*].port: * must be between 1 and 65535, inclusive"

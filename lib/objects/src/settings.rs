@@ -22,6 +22,7 @@ pub struct Setting<F> {
     default: &'static str,
     /// For the reference page.
     effect: &'static str,
+    is_protection: bool,
 }
 
 impl<F: Form> Setting<F> {
@@ -61,7 +62,8 @@ impl<F: Form> Setting<F> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be {expected}")]
 pub struct Invalid {
-    expected: String,
+    /// What it must be.
+    pub expected: String,
     /// Whether admission refuses it, and does not only warn.
     pub is_refused: bool,
 }
@@ -73,6 +75,9 @@ pub trait AnySetting: Sync {
 
     /// The kinds on which it has an effect.
     fn kinds(&self) -> &'static [Kind];
+
+    /// Whether data or a site is at risk if the setting has no effect, so that admission refuses every mistake in it.
+    fn is_protection(&self) -> bool;
 
     /// Checks a value.
     ///
@@ -93,10 +98,15 @@ impl<F: Form> AnySetting for Setting<F> {
         self.kinds
     }
 
+    fn is_protection(&self) -> bool {
+        self.is_protection
+    }
+
     fn check(&self, text: &str) -> Result<(), Invalid> {
+        let is_refused = F::IS_STRICT || self.is_protection;
         self.parse(text)
             .map(drop)
-            .ok_or_else(|| Invalid { expected: self.form.describe(), is_refused: F::IS_STRICT })
+            .ok_or_else(|| Invalid { expected: self.form.describe(), is_refused })
     }
 
     fn reference(&self) -> [String; 3] {
@@ -173,8 +183,9 @@ mod tests {
         for setting in ALL {
             let kinds: Vec<_> = setting.kinds().iter().map(|kind| kind.info().name).collect();
             let kinds = kinds.join(", ").replace("PersistentVolumeClaim", "Claim");
+            let mark = if setting.is_protection() { " (protection)" } else { "" };
             let cells = setting.reference().join(" | ");
-            writeln!(table, "| `{}` | {kinds} | {cells} |", setting.key()).unwrap();
+            writeln!(table, "| `{}`{mark} | {kinds} | {cells} |", setting.key()).unwrap();
         }
         let path =
             std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/annotations.md");

@@ -22,6 +22,7 @@ pub(super) static RULES: Rules = Rules {
     first_status: |_| Some(json!({"replicas": 0, "availableReplicas": 0})),
     validate,
     validate_update: |old, new, errors| {
+        workload::stays_runnable(old, new, errors);
         workload::immutable(
             old,
             new,

@@ -14,7 +14,10 @@ use crate::object::field::{At, Errors};
 pub(super) const RULES: Rules = Rules {
     default,
     validate,
-    validate_update: |old, new, errors| immutable(old, new, &["selector"], errors),
+    validate_update: |old, new, errors| {
+        immutable(old, new, &["selector"], errors);
+        stays_runnable(old, new, errors);
+    },
     validate_status,
     warn,
     pod: Some("/spec/template"),
@@ -94,6 +97,19 @@ pub(super) fn default_strategy(
 
 pub(super) fn warn(object: &At<'_, '_>, found: &mut Warnings) {
     pod::warn(&object.field("spec").field("template"), found);
+}
+
+/// Rejects a change after which nodes would refuse the pods, because a rollout may stop the running ones first.
+pub(super) fn stays_runnable(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let refused = |object: &At<'_, '_>| {
+        let spec = object.field("spec").field("template").field("spec").value()?;
+        skiff_api::unmet(spec, "spec").into_iter().find(|unmet| unmet.is_refused)
+    };
+    if let Some(unmet) = refused(new)
+        && refused(old).is_none()
+    {
+        errors.forbidden(&new.field("spec").field("template"), &unmet.to_string());
+    }
 }
 
 /// Rejects changes to these fields of `spec`.

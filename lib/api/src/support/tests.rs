@@ -146,7 +146,7 @@ and other workloads.
 | yes | The field works as in Kubernetes |
 | partial | The field works as in Kubernetes, except as noted |
 | ignored | The field is stored but has no effect. `kubectl apply` and `skiff apply` print a warning |
-| refused | The pod does not start. There is a warning, and an Event on the pod names the field. A single pod or that of a Job becomes `Failed`; that of another workload stays `Pending`, since its replacement would be refused too |
+| refused | The pod does not start. Adding the field to an existing workload is an error. Otherwise there is a warning, and an Event on the pod names the field. A single pod or that of a Job becomes `Failed`; that of another workload stays `Pending`, since its replacement would be refused too |
 
 A test generates this page from `lib/api/src/support/pod.txt`.
 ";

@@ -9,7 +9,7 @@ pub trait Form: Sync {
     /// What is read.
     type Value;
 
-    /// Whether an invalid value is refused. Otherwise it gets a warning.
+    /// Whether an invalid value is refused. Otherwise it gets a warning, except in a protection.
     const IS_STRICT: bool = true;
 
     /// `None` if the text is invalid.

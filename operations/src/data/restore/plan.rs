@@ -224,6 +224,9 @@ impl<'a> Inputs<'a> {
         warnings: &mut Vec<String>,
     ) -> Option<Value> {
         let mut object = rewrite::for_creation(old, new, original);
+        for field in skiff_engine::kinds::settings::remove_refused(new.kind, &mut object) {
+            warnings.push(format!("{} is restored without its invalid {field}", label(new)));
+        }
         if old.namespace == new.namespace {
             return Some(object);
         }

@@ -241,3 +241,15 @@ fn a_suspended_job_may_change_only_where_its_pods_run_and_their_size() {
         assert_eq!(updated(&old, new).is_ok(), is_admitted, "{path}");
     }
 }
+
+#[test]
+fn a_workload_is_not_changed_into_one_whose_pods_cannot_start() {
+    let volumes = "/spec/template/spec/volumes";
+    let unsupported = json!([{"name": "keys", "csi": {"driver": "secrets.example.com"}}]);
+    let old = stored(Kind::Deployment, deployment());
+    let refusal = message(updated(&old, set(old.to_value(), volumes, unsupported.clone())));
+    assert!(refusal.contains("CSI drivers are not supported, the pod will not start"), "{refusal}");
+
+    let broken = stored(Kind::Deployment, set(deployment(), volumes, unsupported));
+    updated(&broken, set(broken.to_value(), "/spec/replicas", json!(3))).unwrap();
+}

@@ -6,7 +6,6 @@ use skiff_api::{OLD_LABELS, unmet};
 use super::duplicates;
 use crate::kinds::warnings::{IGNORED_HERE, Warnings};
 use crate::object::field::At;
-use crate::policy::backup::contents::Hook;
 
 /// Prefix of the legacy annotations that select a container's AppArmor profile.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -22,9 +21,6 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
         if key.starts_with(APP_ARMOR) && *profile != json!("runtime/default") {
             found.add(&annotations.key(key), IGNORED_HERE);
         }
-    }
-    if let Some(Err(why)) = pod.value().map(Hook::of) {
-        found.add(&annotations, &format!("{why}; backups of the pod's claims will fail"));
     }
     let spec = pod.field("spec");
     old_labels(&spec, found);

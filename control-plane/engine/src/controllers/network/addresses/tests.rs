@@ -205,6 +205,17 @@ fn pool_addresses_are_given_once() {
 }
 
 #[test]
+fn sites_are_at_the_virtual_ip_only_if_its_holder_is_a_gateway() {
+    let mut site = Site::new();
+    site.config(floating::VIRTUAL_IP, json!({"address": "192.0.2.100"}));
+    site.server(2);
+    assert_eq!(site.settle(), "100@n2");
+    assert_eq!(virtual_ip_of_gateways(&site.world.state), None);
+    site.node(2, json!({"labels": {skiff_api::gateway::APPROVED: "true"}}));
+    assert_eq!(virtual_ip_of_gateways(&site.world.state), Some([192, 0, 2, 100].into()));
+}
+
+#[test]
 fn the_virtual_ip_moves_only_when_it_must() {
     let mut site = Site::new();
     site.config(floating::VIRTUAL_IP, json!({"address": "192.0.2.100"}));

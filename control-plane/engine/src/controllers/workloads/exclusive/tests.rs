@@ -78,7 +78,7 @@ fn a_lost_pod_is_replaced_unless_it_writes_exclusive_data() {
         ("ReadWriteOncePod", template(claim("pod")), 0),
         ("a host path", template(host("/srv/db")), 0),
         ("beside a system path", template(host("/runner")), 0),
-        ("opted in", listed(claim("many"), "other, v"), 0),
+        ("opted in", listed(claim("many"), ", v"), 0),
         ("ReadWriteMany", template(claim("many")), 1),
         ("a read-only claim", read_only(claim("once")), 1),
         ("a read-only host path", read_only(host("/srv/db")), 1),
