@@ -24,6 +24,7 @@ mod files;
 mod grace;
 mod inspect;
 mod item;
+mod keys;
 mod list;
 mod load;
 mod marks;

@@ -178,6 +178,9 @@ pub struct UpArgs {
     /// Delete the project's services that are no longer in the Compose file
     #[arg(long)]
     pub remove_orphans: bool,
+    /// Stop serving this host name, which is no longer in the Compose file; may be repeated
+    #[arg(long = "drop-host", value_name = "NAME", value_delimiter = ',')]
+    pub dropped_hosts: Vec<String>,
     /// Build the images of the services with `build`, and send them to the cluster
     #[arg(long)]
     pub build: bool,

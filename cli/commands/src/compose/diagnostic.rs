@@ -14,6 +14,11 @@ impl KeyPath {
         keys.push(key.to_owned());
         Self(keys)
     }
+
+    /// Its keys, outermost first.
+    pub(super) fn keys(&self) -> Vec<&str> {
+        self.0.iter().map(String::as_str).collect()
+    }
 }
 
 impl fmt::Display for KeyPath {

@@ -4,7 +4,7 @@
 use serde_json::{Map, Value};
 
 use super::diagnostic::{Diagnostics, KeyPath};
-use super::text;
+use super::{keys, text};
 
 /// A value and its key path in the Compose file.
 #[derive(Clone, Debug)]
@@ -216,8 +216,8 @@ impl<'r> Fields<'r> {
         Item { spot: self.spot.at(name), value, remarks: self.remarks }
     }
 
-    /// Warns that the remaining fields are not supported. Skips `x-` extension fields and values that are null, false
-    /// or empty.
+    /// Warns that the remaining fields are not supported, and refuses those that Compose lacks too. Skips `x-` extension
+    /// fields and values that are null, false or empty.
     pub(super) fn finish(self) {
         for (name, value) in &self.map {
             let is_empty = match value {
@@ -226,8 +226,13 @@ impl<'r> Fields<'r> {
                 Value::Object(map) => map.is_empty(),
                 Value::Bool(true) | Value::Number(_) | Value::String(_) => false,
             };
-            if !name.starts_with("x-") && !is_empty {
-                let spot = self.spot.at(name);
+            if name.starts_with("x-") || is_empty {
+                continue;
+            }
+            let spot = self.spot.at(name);
+            if keys::is_unknown(&spot.keys()) {
+                self.remarks.error(&spot, "Compose has no such key; correct it, or remove it");
+            } else {
                 self.remarks.warn(&spot, "not supported; ignored");
             }
         }

@@ -158,6 +158,12 @@ fn fields_of_a_service_are_carried_over() {
             "resources",
             json!({"limits": {"cpu": "1500m", "memory": "1Gi"}, "requests": {"cpu": "0", "memory": "64Mi"}}),
         ),
+        (
+            "pre_stop: [{command: save all}], stop_signal: 2",
+            container,
+            "lifecycle",
+            json!({"preStop": {"exec": {"command": ["save", "all"]}}, "stopSignal": "SIGINT"}),
+        ),
         ("image: web", container, "imagePullPolicy", json!("IfNotPresent")),
         ("image: 'host:5000/web'", container, "imagePullPolicy", json!("IfNotPresent")),
         ("image: 'web@sha256:ab'", container, "imagePullPolicy", Value::Null),
@@ -268,6 +274,31 @@ fn unsupported_fields_are_reported() {
                  `skiff image load shop-web`",
         ),
         ("image: ", "! services.web: an image is required"),
+        (
+            "volume: ['data:/a']",
+            "! services.web.volume: Compose has no such key; correct it, or remove it",
+        ),
+        (
+            "ports: [{target: 1, published: 1, hostip: '::1'}]",
+            "! services.web.ports.hostip: Compose has no such key; correct it, or remove it",
+        ),
+        (
+            "ports: ['1-300:1-300']",
+            "! services.web.ports: a range has at most 256 ports; split it, or use network_mode: host",
+        ),
+        (
+            "ports: ['$NONE:80:80']",
+            "! services.web.ports: the variable NONE is not set; set it, or write ${NONE:-} if it may be empty",
+        ),
+        ("ports: ['${NONE:-}:80:80']", ""),
+        (
+            "x-skiff: {host: 'a.$NONE', port: 80}",
+            "! services.web.x-skiff.host: the variable NONE is not set; set it, or write ${NONE:-} if it may be empty",
+        ),
+        (
+            "pre_stop: [{command: save, user: root}]",
+            "! services.web.pre_stop: must be one hook with only a command; join the steps with `sh -c`",
+        ),
         (
             "depends_on: [nobody]",
             "! services.web: depends on nobody, which is not defined or needs --profile",

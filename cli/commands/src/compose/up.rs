@@ -11,6 +11,7 @@ mod hostnames;
 mod images;
 pub(super) mod import;
 mod logins;
+mod losses;
 mod packer;
 mod platform;
 pub(super) mod pull;
@@ -241,6 +242,7 @@ impl Request<'_> {
         known.hostnames = hostnames::recorded(cluster, basis).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
+        losses::check(project, &draft, basis, &known, args)?;
         let mut images = images::Images::new(cluster, project, basis);
         // As under Docker, a service with `image` and `build` is built if its first pull fails.
         let mut unpulled = BTreeSet::new();

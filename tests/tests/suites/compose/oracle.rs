@@ -20,8 +20,7 @@ use skiff_tests::skiff::{CommandOutput, binary, run};
 type Facts = BTreeMap<String, Value>;
 
 /// The beginning of a fact's name, and the warning that may explain its absence.
-const WARNED: [(&str, &str); 4] = [
-    ("port ", "is not published"),
+const WARNED: [(&str, &str); 3] = [
     ("port ", "is published twice"),
     ("label ", "not valid as an annotation's key"),
     ("name ", "does not resolve"),

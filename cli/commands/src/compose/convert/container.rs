@@ -1,6 +1,6 @@
 //! Converts a Compose service to a container spec.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skiff_node_contract::compose::Options;
 
 use super::build::ObjectBuilder;
@@ -24,6 +24,9 @@ pub(super) fn take(
     container.set("name", draft.name.as_str());
     let secrecy = &mut draft.secrecy;
     command(service, secrecy, &mut container);
+    if let Some(hook) = pre_stop(service, secrecy) {
+        container.put_in("lifecycle", "preStop", json!({"exec": {"command": hook}}));
+    }
     let mut variables = environment::variables(service, context, secrecy);
     variables.extend(secrecy.store(&draft.name, secrets));
     container.set("env", variables);
@@ -55,6 +58,23 @@ fn command(service: &mut Fields<'_>, secrecy: &mut Secrecy, container: &mut Obje
     let entrypoint = secrecy.words("SKIFF_ENTRYPOINT", entrypoint.unwrap_or_default());
     container.set("command", entrypoint);
     container.set("args", secrecy.words("SKIFF_COMMAND", args.unwrap_or_default()));
+}
+
+/// The command of `pre_stop`. It may be what saves the service's data, so one that cannot run is an error.
+fn pre_stop(service: &mut Fields<'_>, secrecy: &Secrecy) -> Option<Vec<String>> {
+    let mut hooks = service.take_items("pre_stop").into_iter();
+    let mut hook = hooks.next()?.fields();
+    let words = hook.take("command").map(Item::command).unwrap_or_default();
+    let has_options = hook.clone().into_items().iter().any(|(key, _)| !key.starts_with("x-"));
+    if words.is_empty() || has_options || hooks.next().is_some() {
+        hook.error("must be one hook with only a command; join the steps with `sh -c`");
+    }
+    if words.iter().any(|word| secrecy.is_in(word)) {
+        hook.error(
+            "would show its password; read that from the environment, with `sh -c` and $$NAME",
+        );
+    }
+    Some(words)
 }
 
 /// Kubernetes' name of a signal that is given by its name or number.

@@ -57,8 +57,8 @@ fn take(service: &mut Fields<'_>) -> Vec<Port> {
             item.read(WHAT, read_short).unwrap_or_default()
         };
         if read.len() > RANGE_MAX {
-            spot.warn(format!(
-                "a range of more than {RANGE_MAX} ports is not published; use network_mode: host"
+            spot.error(format!(
+                "a range has at most {RANGE_MAX} ports; split it, or use network_mode: host"
             ));
             continue;
         }

@@ -54,6 +54,12 @@ impl Workload {
             RestartMode::Always
         };
         let mut run = run(&mut draft.fields, deploy, default);
+        if must_complete && run == RestartMode::Always {
+            draft.fields.warn(
+                "others wait for the service to complete, so it is restarted only after a failure",
+            );
+            run = RestartMode::UntilSuccess;
+        }
         let ends_with_success = run == RestartMode::UntilSuccess && !must_complete && is_up;
         if ends_with_success {
             run = RestartMode::Always;
@@ -131,15 +137,12 @@ fn run_and_replicas(
     run: RestartMode,
     is_awaited: bool,
 ) -> (RestartMode, Option<i64>) {
-    if is_awaited && run == RestartMode::Always {
-        service.warn("the service is always restarted, so those that wait for it to complete start when it is ready");
-    }
     let Some(item) = deploy.take("replicas").or(service.take("scale")) else {
         return (run, None);
     };
     match item.int() {
         None | Some(1) => (run, None),
-        Some(2..) if is_awaited && run != RestartMode::Always => {
+        Some(2..) if is_awaited => {
             item.warn("ignored; a service that runs to completion gets one pod");
             (run, None)
         }

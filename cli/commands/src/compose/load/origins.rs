@@ -14,7 +14,7 @@ use crate::compose::diagnostic::{Diagnostics, KeyPath};
 pub(crate) const ORIGINS: &str = "x-skiff-origins";
 
 /// The fields of a service that have commands.
-const COMMANDS: [&str; 4] = ["command", "entrypoint", "healthcheck", "pre_start"];
+const COMMANDS: [&str; 5] = ["command", "entrypoint", "healthcheck", "pre_start", "pre_stop"];
 
 /// Where the values of a service come from.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ const COMMANDS: [&str; 4] = ["command", "entrypoint", "healthcheck", "pre_start"
 pub(crate) struct Origins {
     /// Whether each entry of `environment` has anything that is not written in the file.
     pub environment: BTreeMap<String, bool>,
+    /// For each entry of `environment`, a variable that it needs and that is not set, or else the empty string.
+    pub unset: BTreeMap<String, String>,
     /// The variables that its commands contain.
     pub in_commands: Variables,
 }
@@ -33,6 +35,12 @@ pub(super) fn note(service: &mut Value, written: &Value, variables: &Variables) 
         let own = written.get("environment").and_then(|all| all.get(name));
         let is_literal = own.is_some_and(|own| !own.is_null() && used(own, variables).is_empty());
         origins.environment.insert(name.to_owned(), !is_literal);
+        let lookup = |name: &str| variables.get(name).cloned();
+        let filled =
+            variables::interpolate(own.and_then(Value::as_str).unwrap_or_default(), &lookup);
+        origins
+            .unset
+            .insert(name.to_owned(), filled.unwrap_or_default().unset.pop().unwrap_or_default());
     }
     for field in COMMANDS.iter().filter_map(|name| written.get(name)) {
         origins.in_commands.append(&mut used(field, variables));

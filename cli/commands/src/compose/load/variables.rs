@@ -29,8 +29,15 @@ pub(super) fn interpolate_all(
         Value::String(text) => match interpolate(text, variables) {
             Ok(filled) => {
                 for name in &filled.unset {
-                    let remark = format!("the variable {name} is not set; using an empty string");
-                    remarks.warn(spot, remark);
+                    let unset = format!("the variable {name} is not set");
+                    if decides_access(spot, &filled.text) {
+                        remarks.error(
+                            spot,
+                            format!("{unset}; set it, or write ${{{name}:-}} if it may be empty"),
+                        );
+                    } else {
+                        remarks.warn(spot, format!("{unset}; using an empty string"));
+                    }
                 }
                 *text = filled.text;
             }
@@ -47,6 +54,17 @@ pub(super) fn interpolate_all(
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Whether a value that lacks a variable would give a site another name or namespace, or open a port on all addresses.
+fn decides_access(spot: &KeyPath, text: &str) -> bool {
+    match spot.keys()[..] {
+        ["x-skiff", "namespace"]
+        | ["services", _, "x-skiff", "host" | "redirect-from"]
+        | ["services", _, "ports", "host_ip"] => true,
+        ["services", _, "ports"] => text.strip_prefix(':').is_some_and(|ports| ports.contains(':')),
+        _ => false,
     }
 }
 
@@ -84,7 +102,9 @@ fn interpolate_into(
         } else if let Some(inner) = after.strip_prefix('{') {
             let (inner, after) = split_at_brace(inner)
                 .ok_or_else(|| format!("{text:?}: missing }} after a variable"))?;
-            let depth = depth.checked_sub(1).ok_or_else(|| format!("variable defaults are nested more than {DEPTH_MAX} deep"))?;
+            let depth = depth.checked_sub(1).ok_or_else(|| {
+                format!("variable defaults are nested more than {DEPTH_MAX} deep")
+            })?;
             interpolate_braced(inner, variables, depth, out)?;
             rest = after;
         } else {

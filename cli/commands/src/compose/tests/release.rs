@@ -165,3 +165,12 @@ fn the_origin_of_a_value_follows_an_override() {
     let hidden: Value = secrets.iter().map(|secret| secret["data"].clone()).collect();
     assert_eq!(hidden, json!([{"B": "MS4y"}]));
 }
+
+#[test]
+fn a_service_that_others_await_runs_to_its_end_whatever_its_restart_policy() {
+    let file = "services: {migrate: {image: a, restart: always}, \
+        web: {image: a, depends_on: {migrate: {condition: service_completed_successfully}}}}";
+    let target = Destination { is_up: true, ..Destination::default() };
+    let (converted, _) = converted_for(&[("compose.yaml", file)], &[], target);
+    assert_eq!(converted.steps[0].unit.objects[0]["spec"]["restartPolicy"], "OnFailure");
+}
