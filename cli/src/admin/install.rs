@@ -8,6 +8,7 @@ mod exposure;
 mod files;
 mod firewall;
 mod joining;
+mod live_restore;
 mod plan;
 mod ports;
 mod ready;
@@ -71,6 +72,7 @@ async fn install(mut request: Request) -> Result<Vec<Service>, CliError> {
         }
         replaced.pop();
     }
+    live_restore::enable(&services).await;
     ready::wait(&services).await?;
     Ok(services)
 }

@@ -122,12 +122,14 @@ impl DockerRuntime {
         })
     }
 
-    /// Whether containers keep running while Docker restarts.
+    /// Whether Docker has joined a Swarm, or is about to.
     ///
     /// # Errors
     /// Docker does not respond.
-    pub async fn has_live_restore(&self) -> Result<bool, RuntimeError> {
-        Ok(self.system_info().await?.live_restore_enabled == Some(true))
+    pub async fn is_in_swarm(&self) -> Result<bool, RuntimeError> {
+        use bollard::models::LocalNodeState::{EMPTY, INACTIVE};
+        let state = self.system_info().await?.swarm.and_then(|swarm| swarm.local_node_state);
+        Ok(!matches!(state, None | Some(EMPTY | INACTIVE)))
     }
 
     /// Removes the image of the sandboxes, if Docker has it.

@@ -46,6 +46,8 @@ fn three_commands_make_a_cluster_that_serves_the_shop() {
     let tokens = machines.shell(0, "skiff token list").ok();
     assert!(!tokens.contains("node add"), "{tokens}");
     machines.shell(1, "skiff doctor").ok();
+    let live_restore = machines.docker(1).invoke(&["info", "--format", "{{.LiveRestoreEnabled}}"]);
+    assert_eq!(live_restore.ok().trim(), "true");
     // Another hash makes the installed package look like a newer one.
     let renew = "! skiff status | grep -i package || exit; sha256sum </dev/null | cut -c-64 >/usr/share/skiff/sha256
         /var/lib/dpkg/info/skiff.postinst configure 2>&1; skiff doctor";
@@ -241,7 +243,7 @@ fn footprint(machines: &Machines, number: usize) -> Vec<String> {
 /// Asserts that a machine has nothing new, except in the directories and logs of the system.
 fn assert_unchanged(machines: &Machines, number: usize, before: &[String]) {
     let is_of_the_system = |item: &str| {
-        let own = ["/var/lib/dpkg", "/var/log/dpkg.log", "/var/log/journal"];
+        let own = ["/etc/docker", "/var/lib/dpkg", "/var/log/dpkg.log", "/var/log/journal"];
         let base = skiff_tests::clients::installed("machine/root");
         own.iter().any(|prefix| item.starts_with(prefix))
             || item.ends_with("/.sudo_as_admin_successful")
@@ -380,7 +382,11 @@ mod full {
         let before = state();
         assert_eq!(before.1.len(), 1, "the pod's container");
 
-        machines.shell(0, "skiff install server").ok();
+        let own = r#"mkdir -p /etc/docker; echo '{"labels": ["mine=1"]}' >/etc/docker/daemon.json"#;
+        machines.shell(0, &format!("{own}; skiff install server")).ok();
+        machines.shell(0, "systemctl restart docker").ok();
+        let info = ["info", "--format", "{{.LiveRestoreEnabled}} {{.Labels}}"];
+        assert_eq!(machines.docker(0).invoke(&info).ok().trim(), "true [mine=1]");
         let checks = "systemctl is-active skiff-server; systemctl is-active skiff-agent; \
                       ! systemctl is-enabled old-agent || exit 1; cat /etc/skiff/*.yaml";
         let files = machines.shell(0, checks).ok();

@@ -213,13 +213,9 @@ fn cleaned_by_the_system(directory: &Path) -> Option<Check> {
 
 async fn docker(host: &str) -> Vec<Check> {
     let config = DockerConfig { host: host.to_owned(), ..DockerConfig::new("") };
-    let found = async {
-        let docker = DockerRuntime::connect(config)?;
-        let version = docker.info().await?.version;
-        docker.has_live_restore().await.map(|live| (version, live))
-    };
-    let (version, has_live_restore) = match found.await {
-        Ok(found) => found,
+    let found = async { DockerRuntime::connect(config)?.info().await };
+    let version = match found.await {
+        Ok(info) => info.version,
         Err(error) => {
             let why = format!(
                 "Docker does not respond at {host} ({}); install it with `apt-get install docker.io`, or start it \
@@ -245,13 +241,6 @@ async fn docker(host: &str) -> Vec<Check> {
     if major >= Some(29) && settings.pointer("/default-ulimits/nofile").is_none() {
         let why = "since Docker 29, containers may open only 1,024 files; set \"default-ulimits\" in /etc/docker/daemon.json";
         checks.push(Warning.of("docker", why));
-    }
-    if !has_live_restore {
-        checks.push(Warning.of(
-            "docker",
-            "a restart of Docker stops all pods; set \"live-restore\": true in /etc/docker/daemon.json, and run \
-             `systemctl reload docker`",
-        ));
     }
     checks
 }

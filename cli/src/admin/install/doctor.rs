@@ -23,6 +23,7 @@ pub(crate) async fn doctor(args: &DoctorArgs) -> Result<(), CliError> {
     match planned(args.role).await {
         Ok((planned, machine)) => {
             checks.extend(services(&planned, &machine).await?);
+            checks.extend(super::live_restore::check(&planned).await);
             exposed = exposure::report(&machine).await;
         }
         Err(error) => {

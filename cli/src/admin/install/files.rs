@@ -2,7 +2,9 @@
 
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io::{self, Read, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
+use std::os::unix::fs::{
+    MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown, symlink,
+};
 use std::path::{Path, PathBuf};
 
 use ring::digest::{Context, SHA256};
@@ -206,6 +208,18 @@ fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CliError> {
         return Ok(());
     }
     replace(path, mode, |file| file.write_all(bytes)).map_err(CliError::file("write", path))
+}
+
+/// Writes another program's file. One that exists keeps its owner and mode, and the links to it.
+pub(super) fn rewrite(path: &Path, text: &str) -> io::Result<()> {
+    let (path, old) = match fs::symlink_metadata(path) {
+        Ok(_) => (fs::canonicalize(path)?, Some(fs::metadata(path)?)),
+        Err(_) => (path.to_owned(), None),
+    };
+    replace(&path, old.as_ref().map_or(0o644, |old| old.mode() & 0o777), |file| {
+        fchown(&*file, old.as_ref().map(|old| old.uid()), old.as_ref().map(|old| old.gid()))?;
+        file.write_all(text.as_bytes())
+    })
 }
 
 fn replace(
