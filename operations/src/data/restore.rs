@@ -63,6 +63,8 @@ pub struct Options {
     pub takes_newest: bool,
     /// The leases of the projects whose data or objects it replaces.
     pub leases: Vec<LeaseId>,
+    /// The changes of their records that are part of the exchange.
+    pub record_writes: Vec<skiff_records::request::Request>,
 }
 
 impl Options {
@@ -92,6 +94,7 @@ impl Default for Options {
             timeout: WAIT,
             takes_newest: false,
             leases: Vec::new(),
+            record_writes: Vec::new(),
         }
     }
 }

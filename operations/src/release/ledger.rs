@@ -1,7 +1,10 @@
 //! What a command records: the project's releases, and its own entry among them. Pure.
 
+use serde_json::json;
 use skiff_api::{Key, Kind};
+use skiff_client::request::object_path;
 use skiff_records::release::{self, Outcome, Record, Release, Source, Step};
+use skiff_records::request::Request;
 
 use super::basis::Basis;
 use super::machine::Action;
@@ -120,6 +123,18 @@ impl Ledger {
         after.record.items.push(self.release.clone());
         after.settle();
         after.record
+    }
+
+    /// The write with which a restore of the project's objects ends what unfinished attempts have left. A restored object
+    /// may equal one that an attempt has written, and would otherwise be taken back without the others.
+    pub(super) fn forget_leftovers(&self) -> Option<Request> {
+        if self.basis.record.items.is_empty() {
+            return None;
+        }
+        let mut record = self.basis.record.clone();
+        record.items.iter_mut().for_each(|release| release.left.clear());
+        let path = object_path(&self.key(Kind::ConfigMap, &self.record_name()), None);
+        Some(Request::new("PATCH", path, &json!({"data": record.to_data()})))
     }
 
     /// Records a failure, if the command has begun and has no outcome yet.

@@ -12,6 +12,7 @@ use skiff_records::lease::LeaseId;
 use skiff_records::release::{COMPOSE_PROJECT, LABEL};
 
 use super::executor::Executor;
+use super::ledger::Ledger;
 use super::opening::Purpose;
 use super::project::Project;
 use crate::Error;
@@ -111,7 +112,11 @@ pub async fn restore(
     if options.replaces_data(scope) && !options.dry_run {
         leases = Leases::take(&repository.session, scope, options.timeout).await?;
     }
-    let options = Options { leases: leases.ids(), ..options.clone() };
+    let mut options = Options { leases: leases.ids(), ..options.clone() };
+    if options.overwrites(scope) && !matches!(scope, Scope::Claim { .. }) {
+        let ledgers = leases.0.iter().map(|executor| &executor.ledger);
+        options.record_writes = ledgers.filter_map(Ledger::forget_leftovers).collect();
+    }
     let report = restore::run(repository, scope, &options).await;
     leases.free().await;
     report

@@ -144,6 +144,7 @@ impl Restore<'_> {
         deferred: &[(Key, Request)],
     ) -> Result<(), Error> {
         let mut writes: Vec<_> = deferred.iter().map(|(_, request)| request.clone()).collect();
+        writes.extend(self.args.record_writes.iter().cloned());
         // The restore is over with this write, so the same command is a new restore afterwards.
         if self.report.errors.is_empty() {
             writes.push(delete::request(&self.record_key));

@@ -180,7 +180,7 @@ impl Command {
         loop {
             let has_written =
                 if let (Stage::Work, Work::Replace(replacing)) = (&self.stage, &mut self.work) {
-                    match replacing.step(cluster, self.began) {
+                    match replacing.step(cluster, &self.ledger, self.began) {
                         Turn::Wrote => true,
                         Turn::Waits => return true,
                         Turn::Ended => {

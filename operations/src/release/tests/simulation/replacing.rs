@@ -12,6 +12,7 @@ use super::data::{Backup, Disk, claim};
 use super::invariants;
 use crate::Error;
 use crate::data::replace::{Goal, NewData, Pods, Replaced, Replacement, Step};
+use crate::release::ledger::Ledger;
 use crate::release::tests::NAMESPACE;
 
 pub(super) struct Replacing {
@@ -70,7 +71,7 @@ impl Replacing {
     }
 
     /// `began` is the cluster's revision when the user started the command.
-    pub(super) fn step(&mut self, cluster: &mut Cluster, began: u64) -> Turn {
+    pub(super) fn step(&mut self, cluster: &mut Cluster, ledger: &Ledger, began: u64) -> Turn {
         let exists = |name: &String| cluster.get(&Key::new(Kind::Pod, NAMESPACE, name)).is_some();
         if self.stopping.pods.keys().any(exists) {
             return Turn::Waits;
@@ -82,6 +83,9 @@ impl Replacing {
             }
             return Turn::Ended;
         };
+        if matches!(step, Step::Commit) && self.backup.is_some() {
+            self.replacement.writes.extend(ledger.forget_leftovers());
+        }
         match self.take(step, cluster, began) {
             Ok(()) => Turn::Wrote,
             Err(error) => {
