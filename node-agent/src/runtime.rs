@@ -26,6 +26,7 @@ use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream};
 use skiff_api::Millis;
 use skiff_api::observation::ContainerFacts;
+use skiff_node_contract::inspection::DockerProject;
 use skiff_streams::{Overrides, Stdio};
 use tokio::net::TcpStream;
 
@@ -255,6 +256,11 @@ pub trait Runtime: Send + Sync + 'static {
         _id: &'a ContainerId,
     ) -> RuntimeFuture<'a, BTreeMap<String, PathBuf>> {
         Box::pin(async { Ok(BTreeMap::new()) })
+    }
+
+    /// What a project of Docker Compose has on this machine.
+    fn compose_project<'a>(&'a self, _name: &'a str) -> RuntimeFuture<'a, DockerProject> {
+        Box::pin(async { Ok(DockerProject::default()) })
     }
 
     /// A container's log, oldest first. It stays available after the container exits, until the container is removed.

@@ -1,5 +1,6 @@
 //! Why an operation fails or is refused.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use skiff_api::exclusive::Data;
@@ -164,18 +165,44 @@ pub enum Refusal {
         reason: String,
     },
     /// A service would start on other data.
+    #[error(transparent)]
+    DataLeftBehind(Box<LeftBehind>),
+    /// A service would write the data of one that the file no longer names.
     #[error(
-        "{service} has its data at {mount} in the {before}, and would get the {after} instead; --force leaves that data behind"
+        "{service} would write the {data} while {orphan} still does, which is no longer in the Compose file; --remove-orphans deletes that first"
     )]
-    DataLeftBehind {
+    WrittenByOrphan {
         /// The service.
         service: String,
-        /// The path in its container.
-        mount: String,
-        /// What is mounted there now.
-        before: Data,
-        /// What would be.
-        after: Data,
+        /// The data.
+        data: Data,
+        /// The one that has left the file.
+        orphan: String,
+    },
+    /// A service would take over data from one that runs.
+    #[error(
+        "{service} would write the {data} while {writer} still does; first run `skiff compose stop {writer}`"
+    )]
+    StillWritten {
+        /// The service.
+        service: String,
+        /// The data.
+        data: Data,
+        /// The one that gives the data up.
+        writer: String,
+    },
+    /// A service would write the data of another project.
+    #[error(
+        "{service} would write the {data} together with {other}; mount it with `:ro`, or if their programs can share it, deploy with `--share-data {}`",
+        name_of(data)
+    )]
+    WrittenByOther {
+        /// The service.
+        service: String,
+        /// The data.
+        data: Data,
+        /// The workload that writes it.
+        other: Box<Reference>,
     },
     /// An image's name has other content now.
     #[error(
@@ -214,6 +241,64 @@ pub enum Refusal {
         "nothing was changed, because another command has changed the project meanwhile, which is at release {0} now; see `skiff releases`, and repeat this command if it is still right"
     )]
     ChangedMeanwhile(u32),
+}
+
+/// Files that a service has written, and would no longer find.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{service} has its data at {} in the {before}, but {}; {}", mount.display(), self.effect(), self.remedy())]
+pub struct LeftBehind {
+    /// The service.
+    pub service: String,
+    /// Its name from now on.
+    pub successor: String,
+    /// The path in its container.
+    pub mount: PathBuf,
+    /// What is mounted there now.
+    pub before: Data,
+    /// The name by which a Compose file can mount that; empty if it has none.
+    pub volume: String,
+    /// What would be mounted there, if anything that lasts.
+    pub after: Option<Data>,
+    /// Whether an earlier release returns.
+    pub is_rollback: bool,
+}
+
+impl LeftBehind {
+    fn effect(&self) -> String {
+        let who = if self.successor == self.service { "it" } else { &self.successor };
+        match &self.after {
+            Some(after) if *after == self.before => {
+                format!("{who} would get another part of that there")
+            }
+            Some(after) => format!("{who} would get the {after} there"),
+            None => format!("{who} would not find it there"),
+        }
+    }
+
+    fn remedy(&self) -> String {
+        let name = name_of(&self.before);
+        if self.is_rollback {
+            "--force leaves that data behind".to_owned()
+        } else if self.volume.is_empty() {
+            format!("keep that mount as it is, or go on without it with `--leave-data {name}`")
+        } else {
+            format!(
+                "keep the volume with `name: {}` where it is, or go on without it with `--leave-data {name}`",
+                self.volume
+            )
+        }
+    }
+}
+
+/// How a flag names some data.
+pub(crate) fn name_of(data: &Data) -> String {
+    if let Data::HostPath(path) = data {
+        path.display().to_string()
+    } else if let Data::Claim(name) = data {
+        name.clone()
+    } else {
+        data.to_string()
+    }
 }
 
 impl From<ClientError> for Error {

@@ -7,5 +7,5 @@ pub mod objects;
 mod progress;
 pub mod release;
 
-pub use error::{Error, Fault, Refusal};
+pub use error::{Error, Fault, LeftBehind, Refusal};
 pub use progress::{Copied, Diagnosis, Observer, Progress};

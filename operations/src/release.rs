@@ -4,7 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `view` | typed views of a project's objects |
-//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried` | pure: what ran, what should run, what comes next, and what to return to |
+//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried`, `writers` | pure: what ran, what should run, what comes next, and what to return to |
 //! | `machine`, `ledger` | pure: what a state machine reads, records and asks for |
 //! | `opening`, `releasing`, `switch`, `taking_back`, `returning` | pure: the state machines |
 //! | `executor` | performs their actions |
@@ -46,6 +46,7 @@ mod target;
 mod tests;
 mod undo;
 pub mod view;
+mod writers;
 
 pub use attempt::Attempt;
 pub use back::{Goal, Return};
@@ -60,6 +61,7 @@ pub use rollback::Rollback;
 pub use switch::Running;
 pub use target::{CHECK, Dependency, Role, Service, Target, Until};
 pub use undo::{DOWN_PROGRAM, Undo, note_refusal};
+pub use writers::{is_data_path, is_system_path};
 
 /// A stored object with its key.
 pub type Stored = (skiff_api::Key, serde_json::Value);

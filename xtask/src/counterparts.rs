@@ -92,6 +92,18 @@ pub(crate) fn stand_ins() -> Done {
     install("stand-ins", &format!("{UNPACK}{script}"))
 }
 
+/// Installs `postgres-17/root`, the file system of a stand-in for the official `postgres:17`.
+pub(crate) fn postgres_17() -> Done {
+    stand_ins()?;
+    let script = format!(
+        "{UNPACK} unpack_with_libraries '^libxslt|^libelogind' trixie postgresql-17 postgresql-client-17 tzdata
+        (cd root/usr && rm -rf share/doc share/locale share/man lib/*/gconv lib/postgresql/17/lib/bitcode)
+        for name in lib lib64; do [ -e root/$name ] || ln -s usr/$name root/$name; done
+        cp -a ../stand-ins/base/. root"
+    );
+    install("postgres-17", &script)
+}
+
 /// Installs what `tests/clients/programs/import.sh` makes into one image with ten languages and servers.
 pub(crate) fn real_programs() -> Done {
     let source = include_str!("../../tests/clients/programs/orders.go");

@@ -59,7 +59,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("restores", Suites("hosts_backups::(advice|clones)::")),
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
-    ("guides", Suites("hosts_deploy::full::guides::")),
+    ("guides", Suites("hosts_deploy::full::(guides|moves)::")),
     ("interruptions", Suites("hosts_deploy::exchange::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),
     ("edge", Suites("hosts_(address|edge)::")),

@@ -90,6 +90,8 @@ pub(crate) enum Need {
     Cni,
     /// PostgreSQL with its client programs.
     Postgres,
+    /// A stand-in for the official image of a later PostgreSQL.
+    Postgres17,
     /// Redis, from a package that starts no service.
     Redis,
     /// Stand-ins for the official images that `manifests/django` uses, and Git for its versions.
@@ -170,6 +172,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Controllers => counterparts::controllers(),
         Need::Cni => counterparts::cni(),
         Need::Postgres => counterparts::postgres(),
+        Need::Postgres17 => counterparts::postgres_17(),
         Need::Redis => installed("redis-check-rdb", "redis-tools"),
         Need::StandIns => installed("git", "git").and_then(|()| counterparts::stand_ins()),
         Need::RealPrograms => counterparts::real_programs(),

@@ -22,6 +22,7 @@ mod diagnostic;
 mod down;
 mod files;
 mod grace;
+mod host_data;
 mod inspect;
 mod item;
 mod keys;

@@ -1,5 +1,5 @@
-//! Relays the questions of `skiff compose` to nodes: what an image is, and which anonymous volumes of a pod hold files.
-//! Whoever may create pods in the namespace could learn both from a pod. These routes need no leader.
+//! Relays the questions of `skiff compose` to nodes: what an image is, which anonymous volumes of a pod hold files, and
+//! whether Docker Compose has data of a project. Whoever may create pods in the namespace may ask. These routes need no leader.
 
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
@@ -11,7 +11,7 @@ use serde_json::json;
 use skiff_api::{Key, Kind, Object, Status, protocol};
 use skiff_engine::policy::images::ready_nodes;
 use skiff_engine::{State, rbac::Action};
-use skiff_node_contract::inspection::{Answer, Pull, Question};
+use skiff_node_contract::inspection::{Answer, DockerProject, Pull, Question};
 
 use super::images::copies::{QUERY_TIMEOUT, WORK_TIMEOUT, ask};
 use super::volumes::transfer::Transfer;
@@ -27,6 +27,7 @@ pub(crate) fn router(cluster: Transfer) -> Router {
     Router::new()
         .route(protocol::IMAGE_INSPECT, post(image))
         .route(protocol::VOLUMES_ANONYMOUS, get(anonymous_volumes))
+        .route(protocol::VOLUMES_COMPOSE, get(docker_project))
         .with_state(cluster)
 }
 
@@ -121,4 +122,24 @@ async fn anonymous_volumes(
     let uid = json!(pod.meta().uid.as_str());
     let paths = ask::<Vec<String>>(&cluster.nodes, node, "volumes", &uid, QUERY_TIMEOUT).await;
     Ok(ok(&paths.map_err(|status| *bad_request(status.message))?))
+}
+
+async fn docker_project(
+    Shared(cluster): Shared<Transfer>,
+    Extension(who): Extension<Identity>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, ErrorResponse> {
+    let query = Query::parse(query.as_deref())?;
+    let namespace = namespace(&cluster, &who, &query).await?;
+    let project = &json!(query.get("project").unwrap_or_default());
+    let state = cluster.store.state();
+    let nodes = &cluster.nodes;
+    let answers = candidates(&state, namespace, &Question::default()).into_iter().map(|node| async move {
+        let found = ask::<DockerProject>(nodes, node, "compose", project, QUERY_TIMEOUT).await;
+        found.map(|found| (node.to_owned(), json!(found))).map_err(|status| {
+            *bad_request(format!("cannot ask node {node} whether Docker Compose has data there: {}; --start-empty goes on without it", status.message))
+        })
+    });
+    let answers = futures_util::future::try_join_all(answers).await?;
+    Ok(ok(&serde_json::Map::from_iter(answers)))
 }

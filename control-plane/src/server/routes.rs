@@ -117,10 +117,11 @@ fn archives(
 }
 
 fn is_archive(request: &Request) -> bool {
-    const PATHS: [&str; 8] = [
+    const PATHS: [&str; 9] = [
         protocol::IMAGES,
         protocol::IMAGE_INSPECT,
         protocol::VOLUMES_ANONYMOUS,
+        protocol::VOLUMES_COMPOSE,
         protocol::IMAGE_BLOBS,
         protocol::IMAGE_INSTALL,
         protocol::IMAGE_SOURCES,

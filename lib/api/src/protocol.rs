@@ -94,6 +94,8 @@ pub const IMAGE_RESOLVE: &str = "/skiff/v1/images/resolve";
 pub const IMAGE_INSPECT: &str = "/skiff/v1/images/inspect";
 /// `GET`: the paths of a pod's anonymous volumes that hold files and are no claims.
 pub const VOLUMES_ANONYMOUS: &str = "/skiff/v1/volumes/anonymous";
+/// `GET`: the volumes and mounts that a project of Docker Compose has in each node's Docker.
+pub const VOLUMES_COMPOSE: &str = "/skiff/v1/volumes/compose";
 /// `GET`: the images of which the calling node keeps a copy.
 pub const IMAGE_ASSIGNMENT: &str = "/skiff/v1/images/assignment";
 /// `POST`: which nodes have the given blobs.

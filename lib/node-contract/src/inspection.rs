@@ -1,4 +1,4 @@
-//! What `skiff compose` asks a node about an image, and how it has a pod's anonymous volumes kept.
+//! What `skiff compose` asks a node about an image and about Docker Compose, and how it has a pod's anonymous volumes kept.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,35 @@ pub fn volumes_to_keep(pod: &Pod) -> BTreeMap<String, String> {
     let text = annotations.and_then(|all| all.get(KEEP_VOLUMES));
     let read = text.and_then(|text| serde_json::from_str(text).ok());
     read.unwrap_or_default()
+}
+
+/// Docker Compose's label with the project of a container or a volume.
+pub const PROJECT_LABEL: &str = "com.docker.compose.project";
+/// Its label with the service of a container.
+pub const SERVICE_LABEL: &str = "com.docker.compose.service";
+/// Its label that is `True` on the containers of `run`.
+pub const ONE_OFF_LABEL: &str = "com.docker.compose.oneoff";
+
+/// What a project of Docker Compose has in one Docker.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DockerProject {
+    /// The names of its volumes.
+    pub volumes: Vec<String>,
+    /// The mounts of its containers.
+    pub mounts: Vec<DockerMount>,
+}
+
+/// A mount of a container of Docker Compose.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DockerMount {
+    /// The container's service.
+    pub service: String,
+    /// The path in the container.
+    pub target: String,
+    /// Whether the container runs.
+    pub is_running: bool,
 }
 
 /// When a node pulls the image.

@@ -52,6 +52,7 @@ use bollard::query_parameters::{
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
 use skiff_api::observation::ContainerFacts;
+use skiff_node_contract::inspection::DockerProject;
 use skiff_streams::{Overrides, Stdio};
 use tokio::net::TcpStream;
 
@@ -421,6 +422,10 @@ impl Runtime for DockerRuntime {
 
     fn anonymous_volumes<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, volume::Paths> {
         Box::pin(volume::anonymous(&self.docker, id))
+    }
+
+    fn compose_project<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, DockerProject> {
+        Box::pin(volume::compose_project(&self.docker, name))
     }
 
     fn logs(&self, id: &ContainerId, options: LogOptions) -> RuntimeStream<LogChunk> {

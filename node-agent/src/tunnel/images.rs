@@ -88,6 +88,10 @@ impl Tunnel {
                 Ok(json!(answer.await?))
             }
             "volumes" => Ok(json!(self.anonymous_volumes(serde_json::from_slice(&body)?).await?)),
+            "compose" => {
+                let name: String = serde_json::from_slice(&body)?;
+                Ok(json!(self.runtime.compose_project(&name).await.map_err(io::Error::other)?))
+            }
             "capture" => Ok(json!(copies.capture(serde_json::from_slice(&body)?).await?)),
             "present" => {
                 let record = record()?;

@@ -13,6 +13,7 @@ use skiff_records::release::{Action, Image, Outcome, Record, Release, Standing, 
 use super::snapshot::{self, Snapshot, id};
 use super::target::{Service, Target};
 use super::view::{self, Template, is_workload};
+use super::writers::Comparison;
 use super::{Stored, find};
 use crate::Refusal;
 use crate::objects::merge::LAST_APPLIED;
@@ -105,10 +106,12 @@ impl Basis {
 
     /// The services with files of their own that a target gives another image.
     pub(super) fn reopened<'a>(&'a self, target: &'a Target) -> impl Iterator<Item = &'a Service> {
-        target.services.iter().filter(|service| !service.is_scheduled()).filter(|service| {
+        let comparison = Comparison::new(self, target);
+        target.services.iter().filter(|service| !service.is_scheduled()).filter(move |service| {
             let Some(Desired { key, .. }) = service.workload() else {
                 return false;
             };
+            let key = comparison.predecessor(&service.name).unwrap_or(key);
             let Some(former) = find(&self.live, key).or(self.object(key.kind, &key.name)) else {
                 return false;
             };

@@ -2,15 +2,19 @@
 //! node's directories. Pure.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::json::annotation;
 use skiff_engine::policy::anonymous::{CARRIED_FROM, has_files};
-use skiff_objects::{AnyObject as _, Pod, Volume, VolumeMount, Workload};
+use skiff_objects::{AnyObject as _, Container, Pod, Volume, VolumeMount, Workload};
 
 use super::Stored;
 use super::view::{Template, claim};
+
+/// The annotation of a claim with the name that its volume has in Docker.
+pub const VOLUME: &str = "compose.skiff.io/volume";
 
 /// The annotation of a claim with the node's directory from which it has got its data.
 pub const MOVED_FROM: &str = "compose.skiff.io/moved-from";
@@ -27,7 +31,12 @@ pub(super) fn moves(live: &[Stored]) -> BTreeMap<String, String> {
 
 /// Mounts claims in place of their directories. `moves` is by directory. Returns whether that has changed the workload.
 pub fn mount_claims(kind: Kind, workload: &mut Value, moves: &BTreeMap<String, String>) -> bool {
-    let claim_for = |volume: &Volume| moves.get(volume.host_path().path());
+    let claim_for = |volume: &Volume| {
+        let path = Path::new(volume.host_path().path());
+        moves
+            .iter()
+            .find_map(|(from, claim)| Some((claim, path.strip_prefix(from).ok()?.to_owned())))
+    };
     let volumes = workload.pod(kind).map(|pod| pod.spec().volumes()).unwrap_or_default();
     if volumes.iter().all(|volume| claim_for(volume).is_none()) {
         return false;
@@ -35,11 +44,22 @@ pub fn mount_claims(kind: Kind, workload: &mut Value, moves: &BTreeMap<String, S
     let Some(pod) = workload.pod_mut(kind) else {
         return false;
     };
-    for volume in Pod::of_mut(pod).spec_mut().volumes_mut() {
-        if let Some(claim) = claim_for(volume) {
+    let spec = Pod::of_mut(pod).spec_mut();
+    let mut sub_paths = BTreeMap::new();
+    for volume in spec.volumes_mut() {
+        if let Some((claim, below)) = claim_for(volume) {
+            sub_paths.insert(volume.name().to_owned(), below);
             *volume = Volume(
                 json!({"name": volume.name(), "persistentVolumeClaim": {"claimName": claim}}),
             );
+        }
+    }
+    for mount in spec.containers_mut().iter_mut().flat_map(Container::volume_mounts_mut) {
+        if let Some(below) =
+            sub_paths.get(mount.name()).filter(|below| !below.as_os_str().is_empty())
+        {
+            let path: PathBuf = below.join(mount.sub_path()).components().collect();
+            mount.set_sub_path(path.display().to_string());
         }
     }
     true

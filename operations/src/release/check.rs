@@ -2,23 +2,25 @@
 
 use http::Method;
 use serde_json::Value;
-use skiff_api::exclusive::Data;
-use skiff_api::{Kind, protocol, replicas};
-use skiff_client::Request;
+use skiff_api::{Kind, Reason, json, protocol, replicas};
+use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::plan::Plan;
-use skiff_engine::policy::anonymous;
 use skiff_engine::policy::network::replica_count;
-use skiff_objects::AnyObject as _;
+use skiff_objects::{AnyObject as _, Pod};
 use skiff_records::release::{Release, Source};
 
 use super::basis::Basis;
 use super::project::Project;
 use super::target::{Service, Target};
-use super::view::{Template, claim};
-use super::{carried, find};
+use super::writers::Comparison;
+use super::{Stored, find};
 use crate::objects::with_retries;
 use crate::objects::write::{Desired, Reach};
 use crate::{Error, Progress, Refusal};
+
+/// The kinds whose pods may write data for good.
+const WORKLOAD_KINDS: [Kind; 5] =
+    [Kind::Deployment, Kind::CronJob, Kind::StatefulSet, Kind::DaemonSet, Kind::Pod];
 
 impl Basis {
     /// Refuses to replace the project with the sources of another repository. An unknown one passes.
@@ -45,39 +47,6 @@ impl Basis {
                 .is_some_and(|now| then.name == now.name && then.digest != now.digest)
             {
                 return Err(Refusal::ImageReplaced(then.name.clone()));
-            }
-        }
-        Ok(())
-    }
-
-    /// Refuses to mount other data where a service writes its own now.
-    ///
-    /// # Errors
-    /// [`Refusal::DataLeftBehind`].
-    pub fn check_data(&self, target: &Target) -> Result<(), Refusal> {
-        let mut moves = carried::moves(&self.live);
-        moves.extend(target.moves.clone());
-        for service in &target.services {
-            let recorded = self.object(Kind::Deployment, &service.name);
-            let running = service.workload().and_then(|desired| find(&self.live, &desired.key));
-            let mut before = running.or(recorded).cloned().unwrap_or_default();
-            let kind = service.workload().map_or(Kind::Deployment, |desired| desired.key.kind);
-            carried::mount_claims(kind, &mut before, &moves);
-            let mut wanted = service.template().data();
-            for (mount, before) in Template::of(&before).data() {
-                // After `down`, a user may have moved a directory into a claim on purpose.
-                let is_left = |after: &Data| {
-                    *after != before && (running.is_some() || matches!(after, Data::HostPath(_)))
-                };
-                let is_empty = matches!(&before, Data::Claim(name) if claim(&self.live, name).is_some_and(anonymous::is_empty));
-                if let Some(after) = wanted.remove(&mount).filter(is_left).filter(|_| !is_empty) {
-                    return Err(Refusal::DataLeftBehind {
-                        service: service.name.clone(),
-                        mount,
-                        before,
-                        after,
-                    });
-                }
             }
         }
         Ok(())
@@ -162,11 +131,58 @@ impl Project {
         force: bool,
     ) -> Result<(), Error> {
         self.check_objects(basis, target).await?;
+        self.check_data(basis, target, force).await?;
         if !force {
-            basis.check_data(target)?;
             self.check_plan(basis, target).await?;
         }
         Ok(())
+    }
+
+    /// Refuses to give data a second writer and, without `force`, to leave data behind.
+    ///
+    /// # Errors
+    /// With the data, and with what resolves that.
+    pub async fn check_data(
+        &self,
+        basis: &Basis,
+        target: &Target,
+        force: bool,
+    ) -> Result<(), Error> {
+        let comparison = Comparison::new(basis, target);
+        if !force {
+            comparison.check_data()?;
+        }
+        let mut others = Vec::new();
+        if comparison.may_concern_others() {
+            others = self.other_workloads(&basis.live).await?;
+        }
+        Ok(comparison.check_writers(&others)?)
+    }
+
+    /// The workloads besides `own` that may start a pod, as far as the caller may see them.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn other_workloads(&self, own: &[Stored]) -> Result<Vec<Stored>, Error> {
+        let mut others = Vec::new();
+        let all = ListOptions::default();
+        for kind in WORKLOAD_KINDS {
+            for namespace in [None, Some(self.namespace.as_str())] {
+                match with_retries(|| self.client.list::<Value>(kind, namespace, &all)).await {
+                    Err(error) if error.is(Reason::Forbidden) => continue,
+                    listed => others.extend(
+                        listed?.items.into_iter().map(|object| (json::key(kind, &object), object)),
+                    ),
+                }
+                break;
+            }
+        }
+        others.retain(|(key, object)| {
+            let has_owner = !object.metadata().owner_references().is_empty();
+            let is_passing = key.kind == Kind::Pod && (has_owner || Pod::of(object).has_ended());
+            !is_passing && find(own, key).is_none()
+        });
+        Ok(others)
     }
 
     /// The leader's forecast for a target.

@@ -1,8 +1,9 @@
 //! What should run after a release, and how that differs from the stored objects. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use skiff_api::exclusive::Data;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
 use skiff_diagnosis::plan::{Question, Scenario};
@@ -36,6 +37,12 @@ pub struct Target {
     pub built: Vec<String>,
     /// The claims that get the data of a node's directory before it starts, by that directory.
     pub moves: BTreeMap<String, String>,
+    /// The services that the file names besides, and that stay as they are.
+    pub unwritten: BTreeSet<String>,
+    /// The claims and host paths that may be left behind.
+    pub left_data: Vec<String>,
+    /// Those that may get a second writer.
+    pub shared_data: Vec<String>,
 }
 
 /// One service of a release.
@@ -200,6 +207,14 @@ impl Target {
 
     pub(super) fn service(&self, name: &str) -> Option<&Service> {
         self.services.iter().find(|service| service.name == name)
+    }
+
+    pub(super) fn may_leave(&self, data: &Data) -> bool {
+        self.left_data.contains(&crate::error::name_of(data))
+    }
+
+    pub(super) fn may_share(&self, data: &Data) -> bool {
+        self.shared_data.contains(&crate::error::name_of(data))
     }
 
     /// Whether it runs a one-time step.

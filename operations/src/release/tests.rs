@@ -2,6 +2,7 @@
 
 mod judge;
 mod simulation;
+mod writers;
 
 use std::collections::BTreeSet;
 

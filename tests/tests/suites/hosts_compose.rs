@@ -32,6 +32,13 @@ mod full {
     }
 
     #[test]
+    fn edits_of_the_file_are_refused_or_keep_every_row() {
+        for seed in [5, 6] {
+            campaign(&format!("--seed {seed} --steps 50 --stack ledger"));
+        }
+    }
+
+    #[test]
     fn three_seeds_of_fifty_steps_pass() {
         for seed in 2..=4 {
             campaign(&format!("--seed {seed} --steps 50"));

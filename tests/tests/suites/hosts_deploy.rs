@@ -1,6 +1,7 @@
 //! Tests the way from a developer's source to HTTPS, with buildx, both of Docker's image stores and Pebble.
 
 mod compose;
+mod directories;
 mod exchange;
 mod failover;
 mod identity;
@@ -115,6 +116,7 @@ mod full {
     mod keys;
     mod life;
     mod machines;
+    mod moves;
     mod previous;
     mod sqlite;
 

@@ -112,6 +112,9 @@ pub struct BuildArgs {
 pub struct ImportArgs {
     #[command(flatten)]
     pub target: TargetArgs,
+    /// Volumes, claims or directories to import, such as data or ./data [default: all]
+    #[arg(value_name = "DATA")]
+    pub names: Vec<String>,
     /// Also replace the data of claims that exist; it is kept until you purge it
     #[arg(long)]
     pub replace: bool,
@@ -204,6 +207,12 @@ pub struct UpArgs {
     /// Store this machine's `docker login` for the services' registries in a pull secret, without asking
     #[arg(long)]
     pub with_registry_auth: bool,
+    /// Start with empty volumes although Docker has data of this project, or an external volume is missing
+    #[arg(long)]
+    pub start_empty: bool,
+    /// Let a service write this claim or host path although another project does; may be repeated
+    #[arg(long, value_name = "DATA")]
+    pub share_data: Vec<String>,
     #[command(flatten)]
     pub release: ReleaseArgs,
 }
@@ -318,6 +327,9 @@ pub struct ReleaseArgs {
     pub rehearse: bool,
     #[command(flatten)]
     pub point: PointArgs,
+    /// Go on although a service no longer gets the files of this claim or host path, which stay there; may be repeated
+    #[arg(long, value_name = "DATA")]
+    pub leave_data: Vec<String>,
     /// Go on although this may harm the project, and accept any answer of the new version
     #[arg(long)]
     pub force: bool,

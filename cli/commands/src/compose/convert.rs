@@ -1,6 +1,7 @@
 //! Converts a Compose file to Kubernetes objects. Does no I/O: files are read only through [`Context::read_path`].
 
 pub(super) mod anonymous;
+pub(super) mod binds;
 mod build;
 mod container;
 mod content;
@@ -38,7 +39,7 @@ pub(super) use image::{Build, Image};
 pub(super) use pre_start::PRECEDES;
 pub(super) use route::{HTTPS_ONLY, Route, Site};
 pub(super) use secrecy::VARIABLES;
-pub(super) use volumes::{EXTERNAL, VOLUME, Wish, anonymous_claim};
+pub(super) use volumes::{DIRECTORY, EXTERNAL, VOLUME, Wish, anonymous_claim};
 
 use super::diagnostic::{Diagnostics, KeyPath};
 use super::files::{self, PathReader};
@@ -46,6 +47,7 @@ use super::item::{self, Fields, Item};
 use super::load::{self, Variables};
 use super::project::ProjectName;
 use super::text;
+use binds::{Binds, Directory, KnownPaths};
 use content::Contents;
 use mount::Mount;
 use names::Names;
@@ -70,6 +72,10 @@ pub(super) struct Destination {
     pub directories: BTreeSet<String>,
     /// Whether the command moves those into claims.
     pub moves_directories: bool,
+    /// What the project's relative paths have become. `None` if the command has not asked the cluster.
+    pub paths: Option<KnownPaths>,
+    /// Whether the user accepts empty volumes in place of data that is elsewhere.
+    pub starts_empty: bool,
     /// The unsafe sysctls that each node allows.
     pub sysctls: Vec<Vec<String>>,
     /// The image of each service, once it is built.
@@ -122,8 +128,7 @@ struct Shared<'r> {
     names: Names,
     contents: Contents<'r>,
     volumes: Volumes<'r>,
-    /// The absolute paths that services mount writable.
-    written: BTreeSet<String>,
+    binds: Binds,
     /// The dependencies of all services.
     dependencies: Vec<Dependency>,
     /// The top-level `secrets`, which builds use too.
@@ -152,6 +157,10 @@ pub(super) struct Conversion {
     pub wishes: BTreeMap<String, Wish>,
     /// The claims whose data is still in a node's directory, by that directory.
     pub moves: BTreeMap<String, String>,
+    /// The relative paths that have a claim, or could get one by an import.
+    pub directories: BTreeMap<String, Directory>,
+    /// Those that are host paths, each with that.
+    pub host_paths: BTreeMap<String, String>,
 }
 
 /// A converted service and its dependencies.
@@ -213,7 +222,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         names: Names::default(),
         contents: Contents::take(&mut file),
         volumes: Volumes::take(file.take_fields("volumes")),
-        written: BTreeSet::new(),
+        binds: Binds::default(),
         dependencies: Vec::new(),
     };
     let Some(services) = file.take("services") else {
@@ -227,11 +236,8 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
     let mut drafts = sort_by_dependencies(drafts(services.fields(), context, &mut shared), remarks);
     mount::inherit(&mut drafts);
     shared.names.check(&shared.networks, remarks);
-    for draft in &drafts {
-        shared.dependencies.extend(draft.after.iter().cloned());
-        let written = draft.mounts.iter().filter_map(Mount::written_path);
-        shared.written.extend(written.map(|path| context.absolute(path)));
-    }
+    shared.dependencies = drafts.iter().flat_map(|draft| draft.after.clone()).collect();
+    shared.binds = Binds::of(&drafts, &shared.volumes, context);
     let names: BTreeSet<_> = drafts.iter().map(|draft| draft.name.clone()).collect();
     let mut steps = Vec::new();
     for draft in drafts {
@@ -256,7 +262,9 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         shared.variables,
         shared.networks.policies(),
     ];
-    let mut conversion = Conversion { shared: objects.concat(), steps, wishes, moves };
+    let (directories, host_paths) = (shared.binds.directories, shared.binds.host_paths);
+    let mut conversion =
+        Conversion { shared: objects.concat(), steps, wishes, moves, directories, host_paths };
     selection::narrow(&mut conversion, context.target, remarks);
     conversion
 }

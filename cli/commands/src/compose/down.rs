@@ -11,8 +11,8 @@ use skiff_operations::release::dependencies::add_dependents;
 use skiff_operations::release::view::{Template, is_workload, service_of};
 use skiff_operations::release::{DOWN_PROGRAM, Project, Stored};
 
-use super::convert::{Destination, EXTERNAL, PRECEDES};
-use super::placement::HostData;
+use super::convert::{DIRECTORY, Destination, EXTERNAL, PRECEDES};
+use super::host_data::HostData;
 use super::project::ProjectName;
 use super::{grace, marks, text};
 use crate::args::DownArgs;
@@ -41,8 +41,10 @@ pub(super) async fn run(
     data.record(&cluster, id).await?;
     let staying = Staying::find(&cluster.namespace, &existing, args)?;
     let is_kept = |stored @ (key, object): &Stored| {
-        let is_deleted =
-            (args.volumes || args.purge) && json::annotation(object, EXTERNAL).is_empty();
+        // Docker Compose never deletes a directory.
+        let is_volume = json::annotation(object, DIRECTORY).is_empty();
+        let is_deleted = (args.volumes && is_volume || args.purge)
+            && json::annotation(object, EXTERNAL).is_empty();
         staying.needs(stored) || key.kind == Kind::PersistentVolumeClaim && !is_deleted
     };
     if existing.iter().all(is_kept) {

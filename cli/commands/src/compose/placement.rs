@@ -5,111 +5,37 @@
 //! that `down` keeps), and the lists in the nodes' annotations, which cover projects without either.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, UdpSocket};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skiff_api::{Key, Kind, Reason};
-use skiff_client::request::object_path;
-use skiff_client::{ListOptions, Patch, WriteOptions};
+use skiff_client::ListOptions;
 use skiff_engine::policy::anonymous::Replacement;
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::{self, DIRECTORIES, SYSCTLS, VOLUMES};
-use skiff_objects::{AnyObject as _, ConfigMap, Pod};
-use skiff_records::request::Request;
+use skiff_objects::{AnyObject as _, ConfigMap};
+use skiff_operations::release::view::Template;
+use skiff_operations::release::{Basis, is_data_path};
 
-use super::convert::{Conversion, Destination, VOLUME};
+use super::convert::binds::{DeployedMount, KnownPaths};
+use super::convert::{Conversion, DIRECTORY, Destination, VOLUME};
+use super::host_data::{HostData, RECORD, listed, moved, recorded, recorded_paths};
 use super::project::{Project, ProjectName};
-use super::up::claims;
+use super::up::{claims, import};
 use super::{marks, text};
-use crate::args::TargetArgs;
 use crate::client::connect::Cluster;
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
-/// The label of a record. Its value names the project.
-const RECORD: &str = "compose.skiff.io/data-of";
-
-/// The node of a project's host paths, and the named volumes among them.
-#[derive(Debug, Default)]
-pub(super) struct HostData {
-    pub node: Option<String>,
-    pub directories: BTreeSet<String>,
-}
-
-impl HostData {
-    /// What the workloads among `objects` use.
-    pub(super) fn of<'a>(objects: impl IntoIterator<Item = &'a Value>, namespace: &str) -> Self {
-        let (mut data, prefix) = (Self::default(), format!("{VOLUMES}/{namespace}/"));
-        for pod in objects.into_iter().map(marks::pod) {
-            let pod = Pod::of(pod);
-            let node = pod.spec().node_selector().get("kubernetes.io/hostname");
-            data.node = data.node.or(node.map(str::to_owned));
-            let paths = pod.spec().volumes().iter().map(|volume| volume.host_path().path());
-            data.directories
-                .extend(paths.filter_map(|path| Some(path.strip_prefix(&prefix)?.to_owned())));
-        }
-        data
-    }
-
-    /// Adds this to the project's record.
-    pub(super) async fn record(
-        &self,
-        cluster: &Cluster,
-        project: &ProjectName,
-    ) -> Result<(), CliError> {
-        let Some(node) = &self.node else {
-            return Ok(());
-        };
-        let key = record_key(cluster, project);
-        let (client, options) = (&cluster.client, WriteOptions::default());
-        let old = client.get_opt::<Value>(&key).await?;
-        let mut directories = self.directories.clone();
-        directories.extend(old.iter().flat_map(|record| recorded(ConfigMap::of(record))));
-        let new = json!({"apiVersion": "v1", "kind": "ConfigMap",
-            "metadata": {"name": key.name, "labels": {RECORD: text::label(&project.name)}},
-            "data": {"node": node, "directories": directories.into_iter().collect::<Vec<_>>().join(",")}});
-        let _: Value = match old {
-            Some(_) => client.patch(&key, None, &Patch::Merge(new), &options).await?,
-            None => client.create(key.kind, Some(&cluster.namespace), &new, &options).await?,
-        };
-        Ok(())
-    }
-
-    /// Records a project's node. Returns the request that says that these of its directories have moved into claims.
-    pub(super) async fn note_moved(
-        cluster: &Cluster,
-        project: &ProjectName,
-        node: &str,
-        paths: impl Iterator<Item = &String>,
-    ) -> Result<Request, CliError> {
-        Self { node: Some(node.to_owned()), ..Self::default() }.record(cluster, project).await?;
-        let key = record_key(cluster, project);
-        let mut names = moved(&cluster.client.get(&key).await?);
-        names.extend(paths.filter_map(|path| Some(path.rsplit_once('/')?.1.to_owned())));
-        let patch = json!({"data": {"moved": names.into_iter().collect::<Vec<_>>().join(",")}});
-        Ok(Request::new("PATCH", object_path(&key, None), &patch))
-    }
-}
-
-fn record_key(cluster: &Cluster, project: &ProjectName) -> Key {
-    // Underscores and dashes distinguish projects, but an object's name has no underscores.
-    let name = format!("compose.{}", text::label(&project.name).replace('_', "0.0"));
-    cluster.key(Kind::ConfigMap, &name)
-}
-
-fn moved(record: &ConfigMap) -> BTreeSet<String> {
-    listed(record.data().text("moved"), "")
-}
-
-fn recorded(record: &ConfigMap) -> BTreeSet<String> {
-    listed(record.data().text("directories"), "")
-}
-
-/// The items of a comma-separated list that begin with `prefix`, without it.
-fn listed(list: &str, prefix: &str) -> BTreeSet<String> {
-    list.split_terminator(',')
-        .filter_map(|item| Some(item.strip_prefix(prefix)?.to_owned()))
-        .collect()
+/// What a command asks for.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Asked<'a> {
+    /// The node for the data.
+    pub node: Option<&'a str>,
+    pub services: &'a [String],
+    pub starts_empty: bool,
+    pub is_import: bool,
 }
 
 /// The namespace's volume directories on this machine.
@@ -124,6 +50,8 @@ struct Node {
     /// Equal for nodes on one machine.
     boot_id: String,
     takes_pods: bool,
+    /// Whether this command runs on its machine.
+    is_here: bool,
     /// The namespace's volume directories; `None` if the agent does not report them.
     directories: Option<BTreeSet<String>>,
     sysctls: Vec<String>,
@@ -151,6 +79,7 @@ async fn nodes(cluster: &Cluster) -> Result<Vec<Node>, CliError> {
             takes_pods: node.is("Ready")
                 && !node.spec().unschedulable()
                 && taints.all(|taint| taint.effect() == "PreferNoSchedule"),
+            is_here: own_boot_id.as_deref() == Some(boot_id) && is_outside_containers(node),
             directories,
             sysctls: listed(json::annotation(node, SYSCTLS), "").into_iter().collect(),
         })
@@ -158,19 +87,63 @@ async fn nodes(cluster: &Cluster) -> Result<Vec<Node>, CliError> {
     Ok(all.iter().filter_map(read).collect())
 }
 
-/// Describes the cluster for the conversion. `existing` are the project's objects.
+/// Whether this process has the identity and the address of a node. A container on it, as of a CI job, has other files.
+fn is_outside_containers(node: &skiff_objects::Node) -> bool {
+    let machine_id = std::fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let addresses = node.status().addresses().iter();
+    let mut addresses = addresses.filter_map(|address| address.address().parse::<IpAddr>().ok());
+    machine_id.trim() == node.status().node_info().machine_id()
+        && addresses.any(|address| UdpSocket::bind((address, 0)).is_ok())
+}
+
+/// The host paths and the copies that the project's services mount, also after `down`.
+fn deployed_mounts(basis: &Basis) -> Vec<DeployedMount> {
+    let mut mounts = Vec::new();
+    for (key, workload) in basis.workloads() {
+        let template = Template::of(&workload);
+        for volume in template.spec().volumes() {
+            let host_path = volume.host_path().path_opt();
+            if host_path.is_none() && !volume.has_config_map() && !volume.has_secret() {
+                continue;
+            }
+            let own = template
+                .container()
+                .volume_mounts()
+                .iter()
+                .filter(|mount| mount.name() == volume.name());
+            mounts.extend(own.map(|mount| DeployedMount {
+                service: key.name.to_string(),
+                target: mount.mount_path().to_owned(),
+                host_path: host_path.map(str::to_owned),
+            }));
+        }
+    }
+    mounts
+}
+
+/// Describes the cluster for the conversion.
 pub(super) async fn target(
     cluster: &Cluster,
     project: &Project,
-    existing: &[(Key, Value)],
-    args: &TargetArgs,
-    selected: &[String],
+    basis: &Basis,
+    asked: Asked<'_>,
 ) -> Result<Destination, CliError> {
     let (namespace, id) = (cluster.namespace.as_str(), &project.id);
-    let nodes = nodes(cluster).await?;
+    let mut nodes = nodes(cluster).await?;
     let claims =
         cluster.list(Kind::PersistentVolumeClaim, Some(namespace), &ListOptions::default()).await?;
-    let (known, directories) = host_data(cluster, id, existing, &nodes).await?;
+    let (known, directories) = host_data(cluster, id, &basis.live, &nodes).await?;
+    let own_claims =
+        basis.live.iter().map(|(_, object)| object).filter(|claim| !import::is_unfinished(claim));
+    let paths = KnownPaths {
+        is_on_node: nodes.iter().any(|node| node.is_here),
+        is_import: asked.is_import,
+        claims: own_claims
+            .filter_map(|claim| Some(claim.metadata().annotations().get(DIRECTORY)?.to_owned()))
+            .collect(),
+        host_paths: known.paths.clone(),
+        deployed: deployed_mounts(basis),
+    };
     let is_bound = |claim: &&Value| skiff_api::volume::volume_ref(claim).is_some();
     let mut target = Destination {
         namespace: namespace.to_owned(),
@@ -185,10 +158,19 @@ pub(super) async fn target(
         directories,
         sysctls: nodes.iter().map(|node| node.sysctls.clone()).collect(),
         variables: project.kept_variables.clone(),
-        selected: text::names(selected),
+        selected: text::names(asked.services),
+        paths: Some(paths),
+        starts_empty: asked.starts_empty,
         ..Destination::default()
     };
-    let needs = Needs::of(&project.try_convert(&target).0, &claims)?;
+    let draft = project.try_convert(&target).0;
+    if !asked.is_import && !asked.starts_empty {
+        import::check_finished(&draft, &claims)?;
+    }
+    if !draft.host_paths.is_empty() {
+        nodes.sort_by_key(|node| !node.is_here);
+    }
+    let needs = Needs { may_start_empty: asked.starts_empty, ..Needs::of(&draft, &claims)? };
     if let Some(node) = nodes.iter().find(|node| node.directories.is_none())
         && needs.has_new_claims
     {
@@ -197,11 +179,13 @@ pub(super) async fn target(
             node.name
         )));
     }
-    let (node, warning) = choose(&needs, args.node.as_deref(), known.node.as_deref(), &nodes)
-        .map_err(CliError::Usage)?;
-    warning.iter().for_each(|warning| print::warning(warning));
-    if let (Some(node), None) = (node, &args.node) {
+    let node =
+        choose(&needs, asked.node, known.node.as_deref(), &nodes).map_err(CliError::Usage)?;
+    if let (Some(node), None) = (node, asked.node) {
         print::note(&format!("Volumes are stored on node {node}."));
+    }
+    if let (Some(paths), Some(chosen)) = (&mut target.paths, node) {
+        paths.is_on_node = nodes.iter().any(|node| node.is_here && node.name == chosen);
     }
     target.node = node.map(str::to_owned);
     Ok(target)
@@ -226,6 +210,7 @@ async fn host_data(
         if marks::label(record, RECORD) == Some(&text::label(&id.name)) {
             known.node.get_or_insert_with(|| record.data().text("node").to_owned());
             known.directories.extend(recorded(record));
+            known.paths = recorded_paths(record);
         } else {
             of_others.extend(recorded(record));
         }
@@ -252,6 +237,8 @@ async fn host_data(
 #[derive(Debug, Default)]
 struct Needs {
     has_host_paths: bool,
+    /// Whether one of them is more than a socket or a file of the system.
+    has_host_data: bool,
     has_claims: bool,
     has_new_claims: bool,
     directories: BTreeSet<String>,
@@ -259,6 +246,13 @@ struct Needs {
     placed_claims: Vec<(String, String)>,
     /// Whether a replicated claim exists. It may have left the node that was chosen for it.
     has_replicated: bool,
+    /// Whether it may go to a node that lacks its directories.
+    may_start_empty: bool,
+}
+
+fn mounts_host_data(workload: Option<&Value>) -> bool {
+    let template = workload.map(Template::of).unwrap_or_default();
+    template.spec().volumes().iter().any(|volume| is_data_path(volume.host_path().path().as_ref()))
 }
 
 impl Needs {
@@ -270,7 +264,12 @@ impl Needs {
                 .keys()
                 .filter_map(|path| Some(path.rsplit_once('/')?.1.to_owned()))
                 .collect(),
-            has_host_paths: units.any(|unit| unit.is_on_node) || !conversion.moves.is_empty(),
+            has_host_paths: units.any(|unit| unit.is_on_node)
+                || !conversion.moves.is_empty()
+                || conversion.directories.values().any(|directory| directory.host_path.is_some()),
+            has_host_data: !conversion.moves.is_empty()
+                || conversion.directories.values().any(|directory| directory.host_path.is_some())
+                || conversion.steps.iter().any(|step| mounts_host_data(step.unit.objects.first())),
             ..Self::default()
         };
         for wanted in conversion
@@ -304,15 +303,15 @@ impl Needs {
     }
 }
 
-/// Chooses the node for host paths and new claims, possibly with a warning. `known` is the node of the last `up`.
+/// Chooses the node for host paths and new claims. `known` is the node of the last `up`.
 fn choose<'a>(
     needs: &'a Needs,
     asked: Option<&'a str>,
     known: Option<&'a str>,
     nodes: &'a [Node],
-) -> Result<(Option<&'a str>, Option<String>), String> {
+) -> Result<Option<&'a str>, String> {
     if !needs.has_host_paths && !needs.has_claims {
-        return Ok((None, None));
+        return Ok(None);
     }
     let has_data = |node: &&Node| {
         node.directories.as_ref().is_some_and(|all| !all.is_disjoint(&needs.directories))
@@ -335,13 +334,13 @@ fn choose<'a>(
                 "the claim {claim} is on node {node}; run `skiff compose down`, then `skiff volume move {claim} {asked}`"
             ));
         }
-        let left = previous.filter(|previous| *previous != asked);
-        return Ok((
-            Some(asked),
-            left.map(|node| {
-                format!("the project's directories on node {node} are not copied to {asked}")
-            }),
-        ));
+        let is_left = |node: &&str| *node != asked && needs.has_host_data && !needs.may_start_empty;
+        if let Some(node) = previous.filter(is_left) {
+            return Err(format!(
+                "the project's directories are on node {node}; `skiff compose import` turns them into claims, which `skiff volume move` moves, and --start-empty goes on with what {asked} has there"
+            ));
+        }
+        return Ok(Some(asked));
     }
     if let (None, [first, rest @ ..]) = (known, holders.as_slice())
         && let Some(other) = rest.iter().find(|other| other.boot_id != first.boot_id)
@@ -361,7 +360,7 @@ fn choose<'a>(
             Err("found no node that is ready and schedulable; see `skiff get nodes`, or use --node"
                 .to_owned())
         }
-        node => Ok((node, None)),
+        node => Ok(node),
     }
 }
 
@@ -374,13 +373,13 @@ mod tests {
         // Columns: case name, `--node`, the node of the last `up`, the node of a claim, the nodes with a directory, a
         // part of the result. The node c is down.
         let cases = [
-            ("new", None, None, None, "", "Some(\"a\"), None"),
-            ("recorded", None, Some("b"), None, "ab", "Some(\"b\"), None"),
-            ("beside its claim", None, None, Some("b"), "", "Some(\"b\"), None"),
-            ("only the node knows", None, None, None, "c", "Some(\"c\"), None"),
+            ("new", None, None, None, "", "Some(\"a\")"),
+            ("recorded", None, Some("b"), None, "ab", "Some(\"b\")"),
+            ("beside its claim", None, None, Some("b"), "", "Some(\"b\")"),
+            ("only the node knows", None, None, None, "c", "Some(\"c\")"),
             ("two copies", None, None, None, "bc", "nodes b and c both have"),
-            ("one copy chosen", Some("c"), None, None, "bc", "Some(\"c\"), None"),
-            ("away from directories", Some("a"), Some("b"), None, "b", "on node b are not copied"),
+            ("one copy chosen", Some("c"), None, None, "bc", "Some(\"c\")"),
+            ("away from directories", Some("a"), Some("b"), None, "b", "directories are on node b"),
             ("away from a claim", Some("a"), None, Some("b"), "", "skiff volume move db a"),
             ("its node was removed", None, Some("x"), None, "", "does not exist"),
         ];
@@ -397,14 +396,14 @@ mod tests {
             });
             let needs = Needs {
                 has_host_paths: true,
+                has_host_data: true,
                 has_claims: true,
-                has_new_claims: false,
                 directories: listed("data", ""),
                 placed_claims: claim
                     .map(|node: &str| ("db".into(), node.into()))
                     .into_iter()
                     .collect(),
-                has_replicated: false,
+                ..Needs::default()
             };
             let found = format!("{:?}", choose(&needs, asked, known, &nodes));
             assert!(found.contains(expected), "{case}: {found}");

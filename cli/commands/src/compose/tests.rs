@@ -13,6 +13,7 @@ use super::files_of;
 use super::load::{Loader, SourceFile, Variables};
 use super::project::ProjectName;
 
+mod binds;
 mod extension;
 mod loading;
 mod release;
@@ -33,7 +34,7 @@ fn converted_for(
     target: Destination,
 ) -> (Conversion, Vec<String>) {
     let look = |path: &Path| -> io::Result<PathEntry> {
-        let name = normalize_path(path);
+        let name = normalize_path(path.strip_prefix("/home/ann/shop").unwrap_or(path));
         let is_inside = |(file, _): &&(&str, &str)| file.starts_with(&format!("{name}/"));
         if let Some((_, text)) = files.iter().find(|(file, _)| *file == name) {
             let (mode, id) = if name.ends_with(".key") { (0o600, 1000) } else { (0o644, 0) };
@@ -44,8 +45,10 @@ fn converted_for(
             }));
         }
         let inside = files.iter().filter(is_inside);
-        let names: Vec<String> =
-            inside.filter_map(|(file, _)| Some(file.rsplit_once('/')?.1.to_owned())).collect();
+        let mut names: Vec<String> = inside
+            .filter_map(|(file, _)| Some(file[name.len() + 1..].split('/').next()?.to_owned()))
+            .collect();
+        names.dedup();
         Ok(if names.is_empty() { PathEntry::Missing } else { PathEntry::Directory(names) })
     };
     let remarks = Diagnostics::default();

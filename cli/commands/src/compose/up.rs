@@ -7,6 +7,7 @@ pub(super) mod claims;
 mod clone;
 mod directories;
 mod docker;
+mod former;
 mod hostnames;
 mod images;
 pub(super) mod import;
@@ -34,9 +35,9 @@ use skiff_records::release::{Action, Source};
 use tokio::time::Instant;
 
 use super::convert::{self, Conversion};
-use super::placement::{self, HostData};
+use super::host_data::HostData;
 use super::project::{Project, ProjectName};
-use super::{control, grace, marks, source, text, versions};
+use super::{control, grace, marks, placement, source, text, versions};
 use crate::args::{Connection, DryRun, UpArgs};
 use crate::client::connect::{self, Cluster};
 use crate::client::resource;
@@ -233,8 +234,13 @@ impl Request<'_> {
             let checked = basis.check_source(source);
             checked.map_err(skiff_operations::Error::from)?;
         }
-        let mut known =
-            placement::target(cluster, project, existing, &args.target, &args.services).await?;
+        let asked = placement::Asked {
+            node: args.target.node.as_deref(),
+            services: &args.services,
+            starts_empty: args.start_empty,
+            is_import: false,
+        };
+        let mut known = placement::target(cluster, project, basis, asked).await?;
         known.moves_directories = true;
         known.without_dependencies = args.no_deps;
         known.serving_http = routes::serving_http(project, basis);
@@ -243,6 +249,7 @@ impl Request<'_> {
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         losses::check(project, &draft, basis, &known, args)?;
+        hostnames::pass_on(basis, &target::of(project, &draft, &known, args), &mut known.hostnames);
         let mut images = images::Images::new(cluster, project, basis);
         // As under Docker, a service with `image` and `build` is built if its first pull fails.
         let mut unpulled = BTreeSet::new();
@@ -260,13 +267,18 @@ impl Request<'_> {
             // A clone's claims stay local.
             conversion.wishes.clear();
         }
+        if project.has_file() && basis.record.current().is_none() {
+            Box::pin(former::check(cluster, &project.id, &conversion, &known)).await?;
+        }
+        directories::name_new(&conversion, &known);
         let adapted = anonymous::prepare(cluster, &mut conversion, existing);
         let keeping = Box::pin(adapted).await?;
         versions::apply(&mut conversion);
         conversion.shared.extend(logins);
         marks::annotate_hashes(&mut conversion);
         let images = images.finish();
-        let mut target = target::of(&project.id, &conversion, &known);
+        let mut target = target::of(project, &conversion, &known, args);
+        target.left_data.extend(anonymous::disposable_claims(&conversion, basis));
         target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
         target.leaving.extend(pulled);
         target.built = images.names();
@@ -309,10 +321,8 @@ impl Request<'_> {
     async fn forecast(&self, cluster: &Cluster, source: &Source) -> Result<(), CliError> {
         let basis = Box::pin(marks::project(cluster, self.id).preview()).await?;
         let prepared = Box::pin(self.prepare(cluster, &basis, source)).await?;
-        if !self.args.release.force {
-            let checked = basis.check_data(&prepared.target);
-            checked.map_err(skiff_operations::Error::from)?;
-        }
+        let project = marks::project(cluster, self.id);
+        project.check_data(&basis, &prepared.target, self.args.release.force).await?;
         for line in prepared.claims.iter().flat_map(claims::Change::lines) {
             print::note(&line);
         }
@@ -396,7 +406,8 @@ impl Prepared<'_> {
         let live = &attempt.basis().live;
         let wanted = self.target.objects().map(|desired| &desired.value);
         let objects = wanted.chain(live.iter().map(|(_, object)| object));
-        let data = HostData::of(objects, &cluster.namespace);
+        let mut data = HostData::of(objects, &cluster.namespace);
+        data.paths.clone_from(&self.conversion.host_paths);
         data.record(&guarded, &self.project.id).await?;
         Box::pin(claims::apply(&guarded, &self.claims, attempt.lease(), timeout)).await?;
         if !self.target.moves.is_empty() {

@@ -126,6 +126,7 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     ("POST", protocol::IMAGE_INSTALL, Users),
     ("POST", protocol::IMAGE_INSPECT, Users),
     ("GET", protocol::VOLUMES_ANONYMOUS, Users),
+    ("GET", protocol::VOLUMES_COMPOSE, Users),
     ("GET", protocol::VOLUMES, Users),
     ("POST", protocol::VOLUME_REPLICATION, Admins),
     ("POST", protocol::VOLUME_TRASH, Admins),

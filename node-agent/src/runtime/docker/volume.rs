@@ -1,8 +1,15 @@
-//! Volumes of Docker's volume drivers. Docker creates a volume with the first container that mounts it.
+//! Docker's own volumes. It creates that of a volume driver with the first container that mounts it.
+
+use std::collections::HashMap;
 
 use bollard::Docker;
-use bollard::models::{MountVolumeOptions, MountVolumeOptionsDriverConfig};
-use bollard::query_parameters::RemoveVolumeOptions;
+use bollard::models::{
+    ContainerSummaryStateEnum, MountVolumeOptions, MountVolumeOptionsDriverConfig,
+};
+use bollard::query_parameters::{
+    ListContainersOptionsBuilder, ListVolumesOptionsBuilder, RemoveVolumeOptions,
+};
+use skiff_node_contract::inspection::{DockerMount, DockerProject, PROJECT_LABEL, SERVICE_LABEL};
 
 use super::END_TIMEOUT;
 use super::error::{Subject, optional, within};
@@ -22,6 +29,38 @@ pub(super) async fn anonymous(docker: &Docker, id: &ContainerId) -> Result<Paths
         Some((mount.destination?, mount.source?.into()))
     });
     Ok(found.collect())
+}
+
+/// The volumes and mounts of a project of Docker Compose.
+pub(super) async fn compose_project(
+    docker: &Docker,
+    name: &str,
+) -> Result<DockerProject, RuntimeError> {
+    let filters = HashMap::from([("label", vec![format!("{PROJECT_LABEL}={name}")])]);
+    let list = async {
+        let volumes = docker
+            .list_volumes(Some(ListVolumesOptionsBuilder::default().filters(&filters).build()))
+            .await?;
+        let all = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
+        Ok((volumes.volumes.unwrap_or_default(), docker.list_containers(Some(all)).await?))
+    };
+    let (volumes, containers) =
+        within(RuntimeOperation::List, Subject::Daemon, END_TIMEOUT, list).await?;
+    let mut mounts = Vec::new();
+    for container in containers {
+        let service = container
+            .labels
+            .and_then(|mut labels| labels.remove(SERVICE_LABEL))
+            .unwrap_or_default();
+        let is_running = container.state == Some(ContainerSummaryStateEnum::RUNNING);
+        let targets = container.mounts.into_iter().flatten().filter_map(|mount| mount.destination);
+        mounts.extend(targets.map(|target| DockerMount {
+            service: service.clone(),
+            target,
+            is_running,
+        }));
+    }
+    Ok(DockerProject { volumes: volumes.into_iter().map(|volume| volume.name).collect(), mounts })
 }
 
 pub(super) fn options(driver: &Driver) -> MountVolumeOptions {

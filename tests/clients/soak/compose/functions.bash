@@ -10,11 +10,12 @@ export no_proxy='*'
 compose() {
   echo "+ compose $*" >&2
   case $SIDE/$1 in
-  docker/up) "$DOCKER_COMPOSE" up -d >&2 ;;
+  docker/up) "$DOCKER_COMPOSE" up -d "${@:2}" >&2 ;;
   docker/run) "$DOCKER_COMPOSE" run --rm "${@:2}" ;;
   docker/exec) "$DOCKER_COMPOSE" "$@" ;;
   docker/*) "$DOCKER_COMPOSE" "$@" >&2 ;;
-  skiff/up) "$SKIFF_BIN" compose up --node n1 --timeout 2m >&2 ;;
+  # The Docker side has the same project in the same Docker.
+  skiff/up) "$SKIFF_BIN" compose up --node n1 --start-empty --timeout 2m "${@:2}" >&2 ;;
   skiff/run | skiff/exec) "$SKIFF_BIN" compose "$@" ;;
   skiff/*) "$SKIFF_BIN" compose "$@" >&2 ;;
   esac
@@ -63,6 +64,9 @@ address() {
     grep -x '[0-9.]\+' | grep -vxF "${LOST:-}" | head -n 1 >"address-$1"
   grep . "address-$1"
 }
+
+# A stack that remembers its data replaces this.
+after_wipe() { :; }
 
 get() { curl -fsS --max-time 3 "$@"; }
 

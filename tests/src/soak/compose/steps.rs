@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::table::{ACTIONS, Action, DIFFERENCES, Difference, STACKS, Scope, Stack};
+use super::table::{ACTIONS, Action, DIFFERENCES, Difference, LEDGER, STACKS, Scope, Stack};
 use crate::soak::schedule::draw;
 
 /// What the probes have printed, one line each.
@@ -23,6 +23,8 @@ fn variants(stack: &'static Stack, action: &'static Action) -> Vec<Step> {
     let each = stack.services.iter().copied().map(Some);
     let services: Vec<_> = match action.scope {
         Scope::All => vec![None],
+        Scope::Edit if stack.name == LEDGER => vec![None],
+        Scope::Edit => Vec::new(),
         Scope::One => each.collect(),
         Scope::AllOrOne => [None].into_iter().chain(each).collect(),
         Scope::Scalable => stack.scalable.map(Some).into_iter().collect(),
@@ -113,10 +115,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fifty_steps_give_each_stack_each_action() {
+    fn seventy_steps_give_each_stack_each_action() {
         let stacks: Vec<_> = STACKS.iter().collect();
         let pair = |step: Step| (step.stack.name, step.action.name);
-        let drawn: BTreeSet<_> = random(7, &stacks).take(50).map(pair).collect();
+        let drawn: BTreeSet<_> = random(7, &stacks).take(70).map(pair).collect();
         assert_eq!(drawn, all().map(pair).collect());
     }
 

@@ -35,6 +35,9 @@ const fn probe(script: &'static str) -> Probe {
     Probe { script, remedy: None }
 }
 
+/// The stack whose file is edited. Its probe demands every row of Skiff, also those that Docker loses.
+pub(super) const LEDGER: &str = "ledger";
+
 pub(super) const STACKS: &[Stack] = &[
     Stack {
         name: "files",
@@ -98,6 +101,17 @@ pub(super) const STACKS: &[Stack] = &[
         write: "upload before-$MARK",
         probes: &[probe("upload after-$MARK"), probe("list_over_tcp")],
     },
+    Stack {
+        name: LEDGER,
+        images: &["files"],
+        services: &["store", "cache"],
+        movable: &[],
+        scalable: None,
+        needs_up_after: &[],
+        call: "echo $DIRECTORIES",
+        write: "write_rows",
+        probes: &[probe("list_rows")],
+    },
 ];
 
 /// Which services an action can concern.
@@ -107,6 +121,8 @@ pub(super) enum Scope {
     One,
     AllOrOne,
     Scalable,
+    /// All services of [`LEDGER`].
+    Edit,
 }
 
 /// What a developer does with a project. What it prints are facts, as with a [`Probe`].
@@ -130,7 +146,17 @@ pub(super) const ACTIONS: &[Action] = &[
     Action { name: "scale", scope: Scope::Scalable, script: "assign REPLICAS $(($(variable REPLICAS) % 3 + 1)); compose up" },
     Action { name: "crash", scope: Scope::AllOrOne, script: "crash" },
     Action { name: "down", scope: Scope::All, script: "compose down; compose up" },
-    Action { name: "wipe", scope: Scope::All, script: "compose down --volumes; compose up" },
+    Action { name: "wipe", scope: Scope::All, script: "compose down --volumes; after_wipe; compose up" },
+    Action { name: "rename", scope: Scope::Edit, script: "try_edit 's/^  store:/  renamed:/'" },
+    Action { name: "replace", scope: Scope::Edit, script: "try_edit 's/^  store:/  renamed:/' --remove-orphans" },
+    Action { name: "replace-anonymous", scope: Scope::Edit, script: "try_edit 's/^  cache:/  renamed:/' --remove-orphans" },
+    Action { name: "rename-volume", scope: Scope::Edit, script: "try_edit \"s/named:/named$MARK:/\"" },
+    Action { name: "rename-directory", scope: Scope::Edit, script: "try_edit \"s/data:/data$MARK:/\"" },
+    Action { name: "move-mount", scope: Scope::Edit, script: "try_edit 's,:/named,:/moved,'" },
+    Action { name: "swap-mounts", scope: Scope::Edit, script: "try_edit 's,named:/named,named:/bound,; s,data:/bound,data:/named,'" },
+    Action { name: "raise-volume", scope: Scope::Edit, script: "try_edit \"s,skiff-test/files:1,$(with_volume /parent),\"" },
+    Action { name: "cover-volume", scope: Scope::Edit, script: "try_edit \"s,skiff-test/files:1,$(with_volume '/parent/child /named/rows'),\"" },
+    Action { name: "keep-volume", scope: Scope::Edit, script: "try_edit \"s,skiff-test/files:1,$(with_volume /parent/child),\"" },
 ];
 
 /// A row of "Differences from Docker" in `docs/compose.md`.

@@ -79,7 +79,7 @@ END
             edit 3; $up; says v3 get "$GATEWAY:30001"
 
             skiff clone other copy; says 'a clone publishes no ports' ${up% *} copy
-            mkdir data; echo 'services: {other: {build: ., volumes: [./data:/data]}}' >other.yaml
+            echo 'services: {other: {build: ., volumes: [/srv/data:/data]}}' >other.yaml
             exits 1 'could change what the original uses' ${up% *} copy"#;
         run(&developer, &format!("{SOON}; {script}"));
     }

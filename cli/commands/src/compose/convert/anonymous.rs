@@ -45,6 +45,11 @@ pub(crate) fn volume_name(project: &ProjectName, service: &str, path: &str) -> S
     format!("{}_{service}_{}", project.name, short_name(path))
 }
 
+/// The same for the claim of a directory.
+pub(super) fn directory_name(project: &ProjectName, path: &str) -> String {
+    format!("{}_{}", project.name, short_name(path))
+}
+
 /// Consumes `disposable` of the service's `x-skiff`, and adds the mounts for its image.
 pub(super) fn take<'r>(
     draft: &mut Draft<'r>,

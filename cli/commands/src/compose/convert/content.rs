@@ -2,7 +2,7 @@
 //! file contents.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use skiff_api::Kind;
 
 use super::build::ObjectBuilder;
-use super::files::{LocalFile, PathEntry, PathReader};
+use super::files::{FILE_MAX, LocalFile, PathEntry, PathReader};
 use super::item::{Fields, Item};
 use super::mount::{Mount, MountSource};
 use super::{Context, text};
@@ -19,8 +19,8 @@ use super::{Context, text};
 /// annotations are limited to 256 KiB.
 const COPY_MAX: usize = 250 << 10;
 
-/// Maximum number of files copied from one local directory.
-const FILES_MAX: usize = 64;
+/// Maximum number of files and directories in a copied directory. Each file may be a line in the pod's spec.
+const ENTRIES_MAX: usize = 256;
 
 /// Docker's default directory for mounted secrets.
 const SECRETS: &str = "/run/secrets";
@@ -28,8 +28,23 @@ const SECRETS: &str = "/run/secrets";
 /// The mode of a config or secret that does not come from a file.
 const MODE: u32 = 0o444;
 
-/// Files by their key in a ConfigMap or Secret.
+/// Files by their paths in a volume.
 pub(super) type Files = BTreeMap<String, LocalFile>;
+
+/// Why a path cannot be copied.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoCopy {
+    #[error("it takes at least {} KiB, and the limit is {} KiB", .0.div_ceil(1024), COPY_MAX >> 10)]
+    TooLarge(usize),
+    #[error("it has more than {ENTRIES_MAX} files and directories")]
+    TooMany,
+    #[error("its files have several owners")]
+    Owners,
+    #[error("{} is neither a regular file nor a directory", .0.display())]
+    Irregular(PathBuf),
+    #[error("cannot read {} ({})", .0.display(), .1.kind())]
+    Unreadable(PathBuf, #[source] std::io::Error),
+}
 
 /// A ConfigMap or Secret that a pod mounts.
 pub(super) struct Object {
@@ -80,7 +95,7 @@ impl<'r> Contents<'r> {
             Path::new(folder).join(used.take_text("target").unwrap_or_else(|| key.clone()));
         let path = definition.peek("file").and_then(Value::as_str).unwrap_or_default();
         let mut mount =
-            Mount::new(item, MountSource::Path(path.to_owned()), &target.to_string_lossy());
+            Mount::new(item, MountSource::File(path.to_owned()), &target.to_string_lossy());
         mount.is_read_only = true;
         let (name, is_external) = own_name(&mut definition);
         let name = text::name(name.as_ref().unwrap_or(&key));
@@ -148,9 +163,10 @@ fn refer(kind: Kind, name: String, files: &Files, mount: &mut Mount<'_>) -> Obje
     let mode = first.map(|file| file.mode);
     let mut volume = ObjectBuilder::default();
     volume.set(field, name.as_str()).set("defaultMode", mode);
-    if files.values().any(|file| Some(file.mode) != mode) {
-        let items =
-            files.iter().map(|(key, file)| json!({"key": key, "path": key, "mode": file.mode}));
+    if files.iter().any(|(path, file)| Some(file.mode) != mode || !is_key(path)) {
+        let items = files
+            .iter()
+            .map(|(path, file)| json!({"key": key(path), "path": path, "mode": file.mode}));
         volume.set("items", items.into_iter().collect::<Vec<_>>());
     }
     mount.options.owner = first.map(|file| file.owner).filter(|owner| *owner != (0, 0));
@@ -167,7 +183,9 @@ fn read(definition: &mut Fields<'_>, context: &Context<'_>) -> Option<PathEntry>
                 item.error(format!("cannot read the file {path}: it does not exist"))
             }
             Err(why) => item.error(format!("cannot read the file {path}: {why}")),
-            Ok(PathEntry::File(file)) if !fits(&Files::from([(path.clone(), file.clone())])) => {
+            Ok(PathEntry::File(file))
+                if size(&Files::from([(path.clone(), file.clone())])) > COPY_MAX =>
+            {
                 return Some(PathEntry::TooLarge);
             }
             Ok(found) => return Some(found),
@@ -200,10 +218,10 @@ pub(super) fn own_name(fields: &mut Fields<'_>) -> (Option<String>, bool) {
 /// Builds a ConfigMap or Secret that contains `files`.
 fn build_object(kind: Kind, name: &str, files: &Files) -> Value {
     let (mut texts, mut bytes) = (Map::new(), Map::new());
-    for (key, file) in files {
+    for (path, file) in files {
         match std::str::from_utf8(&file.content) {
-            Ok(text) => texts.insert(key.clone(), text.into()),
-            Err(_) => bytes.insert(key.clone(), BASE64_STANDARD.encode(&file.content).into()),
+            Ok(text) => texts.insert(key(path), text.into()),
+            Err(_) => bytes.insert(key(path), BASE64_STANDARD.encode(&file.content).into()),
         };
     }
     let (text_field, bytes_field) =
@@ -215,33 +233,58 @@ fn build_object(kind: Kind, name: &str, files: &Files) -> Value {
     object.into()
 }
 
-fn fits(files: &Files) -> bool {
-    build_object(Kind::ConfigMap, "", files).to_string().len() <= COPY_MAX
+/// The size of the object with these files.
+fn size(files: &Files) -> usize {
+    build_object(Kind::ConfigMap, "", files).to_string().len()
 }
 
-/// The files at `path`, if they fit into a ConfigMap by count and size, have one owner, and their names are valid keys.
-pub(super) fn small_files(path: &Path, found: PathEntry, look: PathReader<'_>) -> Option<Files> {
-    let file = |name: &str, found: PathEntry| match found {
-        PathEntry::File(file) if is_key(name) && file.content.len() <= COPY_MAX => {
-            Some((name.to_owned(), file))
+/// The file at `path`, or all files below it. There are none if it does not exist.
+pub(super) fn small_files(path: &Path, look: PathReader<'_>) -> Result<Files, NoCopy> {
+    let mut files = Files::new();
+    let mut pending = vec![path.to_owned()];
+    let (mut entries, mut bytes) = (0, 0);
+    while let Some(next) = pending.pop() {
+        match look(&next).map_err(|source| NoCopy::Unreadable(next.clone(), source))? {
+            PathEntry::Missing if next == path => {}
+            PathEntry::Directory(names) => {
+                entries += names.len();
+                pending.extend(names.iter().map(|name| next.join(name)));
+            }
+            PathEntry::File(file) => {
+                bytes += file.content.len();
+                let top = if next == path { path.parent().unwrap_or(path) } else { path };
+                files.insert(next.strip_prefix(top).unwrap_or(&next).display().to_string(), file);
+            }
+            PathEntry::TooLarge => {
+                return Err(NoCopy::TooLarge(usize::try_from(FILE_MAX).unwrap_or(usize::MAX)));
+            }
+            PathEntry::Stream(_) | PathEntry::Other | PathEntry::Missing => {
+                return Err(NoCopy::Irregular(next));
+            }
         }
-        PathEntry::File(_)
-        | PathEntry::Directory(_)
-        | PathEntry::Stream(_)
-        | PathEntry::TooLarge
-        | PathEntry::Other
-        | PathEntry::Missing => None,
-    };
-    let files = if let PathEntry::Directory(names) = &found
-        && names.len() <= FILES_MAX
-    {
-        let read = |name: &String| file(name, look(&path.join(name)).ok()?);
-        names.iter().map(read).collect::<Option<Files>>()?
+        if entries > ENTRIES_MAX {
+            return Err(NoCopy::TooMany);
+        } else if bytes > COPY_MAX {
+            return Err(NoCopy::TooLarge(bytes));
+        }
+    }
+    let owner = files.values().next().map(|file| file.owner);
+    if files.values().any(|file| Some(file.owner) != owner) {
+        return Err(NoCopy::Owners);
+    }
+    match size(&files) {
+        ..=COPY_MAX => Ok(files),
+        bytes => Err(NoCopy::TooLarge(bytes)),
+    }
+}
+
+/// The key of a file in its object.
+fn key(path: &str) -> String {
+    if is_key(path) {
+        path.to_owned()
     } else {
-        Files::from([file(path.file_name()?.to_str()?, found)?])
-    };
-    let owner = files.values().next()?.owner;
-    (files.values().all(|file| file.owner == owner) && fits(&files)).then_some(files)
+        skiff_image::digest(path.as_bytes()).short().to_string()
+    }
 }
 
 /// Whether a file name is a valid ConfigMap key.

@@ -33,6 +33,8 @@ pub(super) enum MountSource {
     Named(String),
     /// A path on this machine or on the node.
     Path(String),
+    /// The path of a config or a secret on this machine.
+    File(String),
     /// An anonymous volume, private to this container.
     Anonymous,
     /// A tmpfs, with an optional size in bytes.
@@ -46,7 +48,7 @@ impl<'r> Mount<'r> {
             MountSource::Named(_) | MountSource::Anonymous => {
                 VolumeOptions { populate: true, ..VolumeOptions::default() }
             }
-            MountSource::Path(_) => VolumeOptions::default(),
+            MountSource::Path(_) | MountSource::File(_) => VolumeOptions::default(),
             MountSource::Memory(_) => TMPFS,
         };
         let target = normalize_path(&Path::new("/").join(target));
@@ -59,14 +61,6 @@ impl<'r> Mount<'r> {
             propagation: None,
             options,
         }
-    }
-
-    /// The path of a writable bind mount.
-    pub(super) fn written_path(&self) -> Option<&str> {
-        let MountSource::Path(path) = &self.source else {
-            return None;
-        };
-        (!self.is_read_only).then_some(path)
     }
 
     fn apply(&mut self, options: &str) {
@@ -156,7 +150,9 @@ pub(super) fn inherit(drafts: &mut [Draft<'_>]) {
             let text = item.text().unwrap_or_default();
             let (name, options) = text.split_once(':').unwrap_or((&text, ""));
             let Some(other) = earlier.iter().find(|other| other.own_name == name) else {
-                item.warn(format!("{text} is not a service of the project; ignored"));
+                item.error(format!(
+                    "{text} is not a service of the project; mount its volumes by their names"
+                ));
                 continue;
             };
             item.warn(format!("the anonymous volumes of {name} and of its image are not shared"));

@@ -1,25 +1,22 @@
 //! Converts a service's mounts, `configs` and `secrets` to pod volumes.
-//!
-//! Small read-only content of the project is copied into a ConfigMap or Secret. Other paths are those of the node.
+//! [`super::binds`] decides about relative paths. An absolute one is that of the node.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, quantity};
 use skiff_node_contract::compose::VolumeOptions;
 use skiff_objects::{Volume, VolumeMount};
+use skiff_operations::release::is_system_path;
 
 use super::anonymous::{self, Life};
+use super::binds::{self, Source};
 use super::build::ObjectBuilder;
-use super::files::PathEntry;
 use super::mount::{Mount, MountSource};
 use super::volumes::Place;
-use super::{Context, Draft, Shared, content, text};
-
-/// Paths that every node has. Reading them does not tie a service to the node of the project's data.
-const SYSTEM_PATHS: [&str; 6] =
-    ["/etc/localtime", "/etc/timezone", "/etc/ssl/certs", "/lib/modules", "/proc", "/sys"];
+use super::{Context, Draft, Shared, text};
 
 /// The volumes of one pod.
 #[derive(Debug, Default)]
@@ -73,8 +70,14 @@ impl Storage {
                     json!({"persistentVolumeClaim": {"claimName": name}}),
                     mount,
                 ),
+                Some(Place::Directory(path)) if !path.starts_with('/') => {
+                    mount.options.populate = false;
+                    self.bind(service, &path, mount, context, shared);
+                }
                 Some(Place::Directory(path)) => {
+                    binds::check_absolute(mount, &path, context);
                     (mount.options.populate, self.is_on_node) = (false, true);
+                    let path = context.absolute(&path);
                     self.add(
                         key,
                         json!({"hostPath": {"path": path, "type": "DirectoryOrCreate"}}),
@@ -104,7 +107,13 @@ impl Storage {
                 ));
                 self.add("", json!({"emptyDir": {}}), mount);
             }
-            MountSource::Path(path) => self.bind(service, path, mount, context, shared),
+            MountSource::Path(path) if path.starts_with('/') => {
+                binds::check_absolute(mount, path, context);
+                self.add_host_path(&context.absolute(path), mount);
+            }
+            MountSource::Path(path) | MountSource::File(path) => {
+                self.bind(service, path, mount, context, shared)
+            }
         }
     }
 
@@ -118,25 +127,8 @@ impl Storage {
     ) {
         let place = context.absolute(path);
         let name = place.rsplit('/').next().unwrap_or_default();
-        if !path.starts_with('/') {
-            let found = (context.read_path)(Path::new(path)).unwrap_or(PathEntry::Other);
-            let is_file = matches!(found, PathEntry::File(_));
-            let has_files = matches!(&found, PathEntry::Directory(names) if !names.is_empty());
-            // A copy would not show what a service writes to the directory.
-            let is_written = shared.written.iter().any(|other| {
-                if *other == place {
-                    !is_file
-                } else {
-                    other != "/" && Path::new(&place).starts_with(other)
-                        || Path::new(other).starts_with(&place)
-                }
-            });
-            let files = (!is_written)
-                .then(|| content::small_files(Path::new(path), found, context.read_path));
-            if let Some(files) = files.flatten() {
-                if !mount.is_read_only {
-                    mount.item.warn(format!("the container gets a read-only copy of {path}"));
-                }
+        match shared.binds.source(service, mount, path, context) {
+            Some(Source::Copy(files, is_file)) => {
                 let is_public = files.values().all(|file| file.mode & 0o004 != 0);
                 let kind = if is_public { Kind::ConfigMap } else { Kind::Secret };
                 let copy = shared.contents.copy(
@@ -147,25 +139,30 @@ impl Storage {
                 );
                 mount.sub_path = files.into_keys().next().filter(|_| is_file);
                 mount.options.plain = !is_file && context.target.is_up;
-                return self.add(&copy.name, copy.source, mount);
+                self.add(&copy.name, copy.source, mount);
             }
-            let effect = match (has_files, is_written) {
-                (false, _) => "",
-                (true, true) => {
-                    ", so the service does not get the files that are here; if no service writes them, `:ro` gives it a copy"
-                }
-                (true, false) => {
-                    ", so the service does not get the files that are here; they cannot be copied, so put them into its image"
-                }
-            };
-            mount.item.warn(format!("mounted from {place} on the pod's node{effect}"));
+            Some(Source::HostPath(path)) => self.add_host_path(&path, mount),
+            Some(Source::Claim(directory, below)) => {
+                let claim = shared.volumes.add_directory(&directory, context);
+                let below: PathBuf =
+                    below.iter().chain(mount.sub_path.iter().map(OsStr::new)).collect();
+                mount.sub_path = Some(below.display().to_string()).filter(|path| !path.is_empty());
+                mount.propagation = None;
+                let source = json!({"persistentVolumeClaim": {"claimName": claim}});
+                self.add(&anonymous::named(name, Life::Project), source, mount);
+            }
+            Some(Source::Empty) => self.add(name, json!({"emptyDir": {}}), mount),
+            None => {}
         }
+    }
+
+    fn add_host_path(&mut self, path: &str, mount: &Mount<'_>) {
+        let name = path.rsplit('/').next().unwrap_or_default();
         if name == "docker.sock" {
             mount.item.warn("Docker's socket shows the containers of one node, without Compose's names and labels");
         }
-        let is_system = SYSTEM_PATHS.iter().any(|system| Path::new(&place).starts_with(system));
-        self.is_on_node |= !(is_system && mount.is_read_only);
-        self.add(name, json!({"hostPath": {"path": place}}), mount);
+        self.is_on_node |= !(is_system_path(Path::new(path)) && mount.is_read_only);
+        self.add(name, json!({"hostPath": {"path": path}}), mount);
     }
 
     /// Adds a mount, and its volume with a unique name derived from `hint`.

@@ -8,13 +8,14 @@ use skiff_engine::policy::anonymous::{REPLACE, Replacement};
 use skiff_engine::policy::replicated::{CLASS, COPIES};
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::host::VOLUMES;
+pub(crate) use skiff_operations::release::carried::VOLUME;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
-use super::{Context, ProjectName, content, extension, text};
+use super::{Context, ProjectName, anonymous, content, extension, text};
 
-/// The claim annotation with the name that the volume has in Docker.
-pub(crate) const VOLUME: &str = "compose.skiff.io/volume";
+/// The annotation of a directory's claim, with its path in the Compose file. Only `down --purge` deletes such a claim.
+pub(crate) const DIRECTORY: &str = "compose.skiff.io/directory";
 
 /// The annotation on the claim of an external volume, which `down` never deletes.
 pub(crate) const EXTERNAL: &str = "compose.skiff.io/external";
@@ -52,7 +53,7 @@ impl Wish {
 pub(super) enum Place {
     /// The name of a claim.
     Claim(String),
-    /// A path on the node.
+    /// A path, as in a bind mount.
     Directory(String),
 }
 
@@ -89,6 +90,28 @@ impl<'r> Volumes<'r> {
         name
     }
 
+    /// Adds the claim of a directory, and returns its name.
+    pub(super) fn add_directory(&mut self, path: &str, context: &Context<'_>) -> String {
+        let volume = anonymous::directory_name(context.project, path);
+        let mut annotations = ObjectBuilder::default();
+        annotations.set(DIRECTORY, path).set(SELECTED_NODE, context.target.node.as_deref());
+        let name = text::distinct_name(&volume);
+        self.claims
+            .entry(name.clone())
+            .or_insert_with(|| build_claim(&volume, Wish::default(), annotations));
+        name
+    }
+
+    /// The directory that the volume `key` is bound to.
+    pub(super) fn device(&self, key: &str) -> Option<&str> {
+        let options = self.definitions.get(key)?.value.get("driver_opts")?;
+        let device = options.get("device")?.as_str().filter(|device| !device.is_empty())?;
+        let is_bind = options.get("o").and_then(Value::as_str).is_some_and(|o| o.contains("bind"));
+        let is_share = device.starts_with("//")
+            || options.get("type").is_some_and(|kind| kind == "nfs" || kind == "nfs4");
+        (is_bind || device.starts_with('/') && !is_share).then_some(device)
+    }
+
     /// Where the volume `key` is stored. `used` is the mount that refers to it.
     pub(super) fn place(
         &mut self,
@@ -103,10 +126,9 @@ impl<'r> Volumes<'r> {
         let mut fields = item.clone().fields();
         let (own_name, is_external) = content::own_name(&mut fields);
         let wish = Wish::take(&mut fields);
-        if let Some(path) = device(fields, context) {
-            item.warn(format!(
-                "stored in {path} on the pod's node; the image's files are not copied into it"
-            ));
+        let is_remote = take_driver(fields, self.device(key).is_some());
+        if let Some(path) = self.device(key).map(str::to_owned) {
+            item.warn(format!("the image's files are not copied into {path}"));
             if wish != Wish::default() {
                 item.error(format!(
                     "x-skiff needs a claim, but the volume is the directory {path}"
@@ -135,8 +157,20 @@ impl<'r> Volumes<'r> {
                 item.error(format!("the volume is still a directory; {advice}"));
             }
             self.moves.insert(path, claim.clone());
-        } else if is_external && is_new {
-            item.warn(format!("the external Docker volume is not used; `skiff volume restore` can fill the claim {claim}"));
+        } else if is_new && (is_external || is_remote) {
+            let what = if is_external {
+                "is external"
+            } else {
+                "is stored by a driver, which is not supported"
+            };
+            let advice = format!("`skiff compose import {claim}` copies it from Docker");
+            match &target.paths {
+                None => item.warn(format!("the volume {what}, and the claim {claim} starts empty; {advice}")),
+                Some(known) if known.is_import || target.starts_empty => {}
+                Some(_) => item.error(format!(
+                    "the volume {what}, and the cluster has no claim {claim}; {advice}. Or create that claim yourself, or pass --start-empty"
+                )),
+            }
         }
         self.wishes.insert(claim.clone(), wish);
         let object = self
@@ -170,25 +204,19 @@ fn names(
     (name, directories)
 }
 
-/// Consumes the driver settings of a volume, and returns the directory that they bind it to.
-fn device(mut fields: Fields<'_>, context: &Context<'_>) -> Option<String> {
+/// Consumes the driver settings of a volume. Returns whether they say that its data is somewhere else, as on an NFS server.
+fn take_driver(mut fields: Fields<'_>, is_directory: bool) -> bool {
     let mut options = fields.take_fields("driver_opts");
-    let value = |name| options.peek(name).and_then(Value::as_str).unwrap_or_default();
-    let (device, is_bind) = (value("device"), value("o").contains("bind"));
-    let path = (device.starts_with('/') || is_bind && !device.is_empty())
-        .then(|| context.absolute(device));
-    if is_bind {
+    let is_share =
+        options.peek("device").is_some() && options.peek("type").is_none_or(|kind| kind != "tmpfs");
+    let has_driver = fields.take_text("driver").is_some_and(|driver| driver != "local");
+    if is_directory || is_share {
         options.ignore(&["device", "o", "type"]);
     }
     options.finish();
-    if let Some(driver) = fields.take_text("driver").filter(|driver| driver != "local") {
-        fields.warn(format!(
-            "volume driver {driver} is not supported; `x-skiff: {{copies: 2}}` replicates a volume"
-        ));
-    }
     fields.ignore(&["labels"]);
     fields.finish();
-    path
+    is_share || has_driver
 }
 
 fn named_claim(volume: &str, is_external: bool, wish: Wish, context: &Context<'_>) -> Value {

@@ -54,12 +54,13 @@ fn private_files_become_secrets_and_shared_directories_are_not_copied() {
 
 #[test]
 fn a_directory_whose_files_do_not_reach_the_service_is_named() {
-    for (file, mount, expected) in [
-        ("init/a.sql", "./init:/init", "`:ro` gives it a copy"),
-        ("init/a b.sql", "./init:/init:ro", "put them into its image"),
+    let large = "x".repeat(300 << 10);
+    for (content, mount, expected) in [
+        ("select", "./init:/init", "`:ro` gives it a copy"),
+        (&large, "./init:/init:ro", "300 KiB, and the limit is 250 KiB"),
     ] {
         let text = format!("services: {{db: {{image: a, volumes: ['{mount}']}}}}");
-        let (_, remarks) = converted(&[("compose.yaml", &text), (file, "select")], &[]);
+        let (_, remarks) = converted(&[("compose.yaml", &text), ("init/a.sql", content)], &[]);
         assert!(remarks[0].ends_with(expected), "{remarks:?}");
     }
 }

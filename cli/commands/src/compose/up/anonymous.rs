@@ -11,8 +11,8 @@ use skiff_engine::policy::anonymous::{CARRIED_FROM, REPLACE, Replacement, has_fi
 use skiff_engine::policy::volume::SELECTED_NODE;
 use skiff_node_contract::inspection::KEEP_VOLUMES;
 use skiff_objects::{Pod, Volume};
-use skiff_operations::release::Stored;
 use skiff_operations::release::view::{self, Template, claim};
+use skiff_operations::release::{Basis, Stored};
 
 use crate::client::connect::Cluster;
 use crate::compose::convert::anonymous::pod_name;
@@ -68,6 +68,20 @@ pub(super) async fn prepare(
         service.respect_files();
     }
     Ok(keeping)
+}
+
+/// The anonymous claims of the services that have become `disposable`, whose files the user has thereby given up.
+pub(super) fn disposable_claims(conversion: &Conversion, basis: &Basis) -> Vec<String> {
+    let is_disposable = |name: &str| {
+        conversion.steps.iter().any(|step| step.unit.name == name && step.unit.is_disposable)
+    };
+    basis
+        .workloads()
+        .iter()
+        .filter(|(key, _)| is_disposable(&key.name))
+        .flat_map(|(_, workload)| Template::of(workload).anonymous().into_values())
+        .filter_map(|volume| claim_name(&volume).map(str::to_owned))
+        .collect()
 }
 
 /// A service's pods that are on a node, and not being deleted.
@@ -214,16 +228,6 @@ impl Service<'_> {
                 self.stop_first();
             }
             warn_of_files(&service, path, &effects, json::annotation(stored, VOLUME));
-        }
-        for (path, volume) in self.running.anonymous() {
-            let name = claim_name(&volume).unwrap_or_default();
-            if claim(self.live, name).is_some_and(has_files)
-                && self.wanted.spec().claim_names().all(|mounted| mounted != name)
-            {
-                print::warning(&format!(
-                    "{service} no longer gets its files in {path}; they stay in the claim {name}"
-                ));
-            }
         }
     }
 }

@@ -9,6 +9,7 @@ use skiff_client::{Patch, WriteOptions};
 use skiff_engine::policy::replicated::{CLASS, CONVERTED, COPIES};
 use skiff_objects::PersistentVolumeClaim;
 use skiff_operations::Progress;
+use skiff_operations::data::Session;
 use skiff_operations::data::replace::{Goal, NewData, Pods, Replaced, Replacement};
 use skiff_records::lease::{Hold, LeaseId};
 
@@ -172,20 +173,30 @@ pub(super) async fn copy(
     sources: &[(Key, String)],
 ) -> Result<Vec<Replaced>, CliError> {
     let session = &operation::session(cluster);
-    let fill = |index: usize, volume| async move {
-        if let Some((claim, from)) = sources.get(index) {
-            (session.observer)(Progress::Waiting(format!("Copying the data of {}...", claim.name)));
-            let written = session.copy(from, &format!("pv/{volume}")).await?;
-            if let Some(warning) = written.warning {
-                return Err(CliError::Failed(format!("cannot copy {from}: {warning}")));
-            }
+    let fill = |index: usize, volume: String| async move {
+        match sources.get(index) {
+            Some((claim, from)) => fill(session, claim, from, &volume).await,
+            None => Ok(()),
         }
-        Ok(())
     };
     let (_, replaced) = Box::pin(session.replace_data(replacement, fill)).await?;
     // The release compares its pods with these. It may also be what repairs them.
     drop(session.until_restarted(&replaced, RESTART_WAIT.min(replacement.timeout)).await);
     Ok(replaced)
+}
+
+/// Copies the data at a location in the cluster to the PersistentVolume that is to become a claim's.
+pub(super) async fn fill(
+    session: &Session,
+    claim: &Key,
+    from: &str,
+    volume: &str,
+) -> Result<(), CliError> {
+    (session.observer)(Progress::Waiting(format!("Copying the data of {}...", claim.name)));
+    let written = session.copy(from, &format!("pv/{volume}")).await?;
+    written
+        .warning
+        .map_or(Ok(()), |warning| Err(CliError::Failed(format!("cannot copy {from}: {warning}"))))
 }
 
 #[cfg(test)]

@@ -1,12 +1,14 @@
-//! Moves the named volumes that an early version has kept in a node's directories into claims, once. The directories stay.
+//! Moves the directories of a node into claims: those that `import` is given, and once the named volumes that an early
+//! version has kept there. The directories stay.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use skiff_api::{Kind, json};
+use serde_json::json;
+use skiff_api::{Key, Kind};
 use skiff_client::request::object_path;
-use skiff_objects::{AnyObject as _, Pod};
+use skiff_objects::AnyObject as _;
 use skiff_operations::data::replace::{Goal, NewData, Pods, Replacement};
 use skiff_operations::release::carried::{self, MOVED_FROM};
 use skiff_operations::release::{Attempt, Stored, Target};
@@ -15,12 +17,98 @@ use skiff_records::request::Request;
 
 use super::{claims, import};
 use crate::client::connect::Cluster;
-use crate::compose::placement::HostData;
+use crate::compose::convert::{Conversion, Destination};
+use crate::compose::host_data::HostData;
 use crate::compose::project::ProjectName;
+use crate::compose::{marks, text};
 use crate::output::error::CliError;
 use crate::output::print;
 
-/// Makes the moves of a target. The services stop meanwhile, and mount the claims with the write that fills those.
+/// Directories of one node that get claims.
+pub(super) struct Moves<'a> {
+    pub project: &'a ProjectName,
+    pub node: &'a str,
+    /// The claim of each directory.
+    pub claims: &'a BTreeMap<String, String>,
+    /// The project's objects.
+    pub live: &'a [Stored],
+}
+
+impl Moves<'_> {
+    /// Refuses a directory that something else would go on using.
+    pub(super) async fn check_others(&self, cluster: &Cluster) -> Result<(), CliError> {
+        for (key, workload) in
+            marks::project(cluster, self.project).other_workloads(self.live).await?
+        {
+            let spec = workload.pod(key.kind).map(|pod| pod.spec());
+            let volumes = spec.iter().flat_map(|spec| spec.volumes());
+            let is_moved =
+                |path: &&str| self.claims.keys().any(|moved| Path::new(path).starts_with(moved));
+            // A clone's services are stopped, and never get the original's directories.
+            let is_stopped = key.namespace != cluster.namespace.as_str().into()
+                && skiff_objects::Workload::of(&workload).spec().replicas_opt() == Some(0);
+            if let Some(path) = volumes
+                .map(|volume| volume.host_path().path())
+                .find(is_moved)
+                .filter(|_| !is_stopped)
+            {
+                return Err(CliError::Usage(format!(
+                    "{path} moves into a claim, but {} of another project mounts it too; take that project down first, and up again afterwards",
+                    key.name
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes them the last claims of a replacement, whose first lease is the project's. The services stop meanwhile, and
+    /// mount the claims with the write that fills those. Returns each claim with the location of its data.
+    pub(super) async fn add_to(
+        &self,
+        cluster: &Cluster,
+        replacement: &mut Replacement,
+    ) -> Result<Vec<(Key, String)>, CliError> {
+        let Self { node, claims, .. } = *self;
+        let hold = Hold { paths: claims.keys().cloned().collect(), ..Hold::default() };
+        replacement.pods = Pods::Users;
+        replacement.hold = replacement.leases.first().map(|lease| (lease.clone(), hold));
+        replacement.writes.push(HostData::note_moved(cluster, self.project, node, claims).await?);
+        let mut sources = Vec::new();
+        for (path, name) in claims {
+            let claim = cluster.key(Kind::PersistentVolumeClaim, name);
+            let moved = json!({"metadata": {"annotations": {MOVED_FROM: path}}});
+            replacement.writes.push(Request::new("PATCH", object_path(&claim, None), &moved));
+            sources.push((claim.clone(), format!("node/{node}{path}")));
+            replacement.claims.push(NewData {
+                claim,
+                node: Some(node.into()),
+                goal: Goal::Restore,
+            });
+        }
+        for (key, mut workload) in self.live.iter().cloned() {
+            if key.kind != Kind::Pod && carried::mount_claims(key.kind, &mut workload, claims) {
+                // Its status changes while the data is copied.
+                workload.metadata_mut().set_resource_version("");
+                // Other writes may patch it.
+                replacement
+                    .writes
+                    .insert(0, Request::new("PUT", object_path(&key, None), &workload));
+            }
+        }
+        Ok(sources)
+    }
+
+    pub(super) fn announce(&self) {
+        for (path, claim) in self.claims {
+            print::note(&format!(
+                "The claim {claim} has the data of {path}, which you can now delete on node {}.",
+                self.node
+            ));
+        }
+    }
+}
+
+/// Makes the moves of a target.
 pub(super) async fn move_into_claims(
     cluster: &Cluster,
     attempt: &Attempt,
@@ -28,68 +116,31 @@ pub(super) async fn move_into_claims(
     target: &Target,
     timeout: Duration,
 ) -> Result<(), CliError> {
-    let moves = &target.moves;
+    let moves = Moves { project, node, claims: &target.moves, live: &attempt.basis().live };
     // A user who may not copy data fails here, before a claim is created.
     cluster.list(Kind::PersistentVolume, None, &Default::default()).await?;
-    check_others(cluster, moves, &attempt.basis().live).await?;
-    let hold = Hold { paths: moves.keys().cloned().collect(), ..Hold::default() };
-    let mut replacement = Replacement {
-        pods: Pods::Users,
-        hold: Some((attempt.lease().clone(), hold)),
-        writes: vec![HostData::note_moved(cluster, project, node, moves.keys()).await?],
-        leases: vec![attempt.lease().clone()],
-        timeout,
-        ..Replacement::default()
-    };
-    let mut sources = Vec::new();
-    for (path, name) in moves {
-        let claim = cluster.key(Kind::PersistentVolumeClaim, name);
-        for wanted in target.shared.iter().filter(|wanted| wanted.key == claim) {
+    moves.check_others(cluster).await?;
+    let mut replacement =
+        Replacement { leases: vec![attempt.lease().clone()], timeout, ..Replacement::default() };
+    let sources = moves.add_to(cluster, &mut replacement).await?;
+    for wanted in &target.shared {
+        if sources.iter().any(|(claim, _)| *claim == wanted.key) {
             import::create_unbound(cluster, wanted).await?;
-        }
-        let moved = json!({"metadata": {"annotations": {MOVED_FROM: path}}});
-        replacement.writes.push(Request::new("PATCH", object_path(&claim, None), &moved));
-        sources.push((claim.clone(), format!("node/{node}{path}")));
-        replacement.claims.push(NewData { claim, node: Some(node.into()), goal: Goal::Restore });
-    }
-    for (key, mut workload) in attempt.basis().live.clone() {
-        if key.kind != Kind::Pod && carried::mount_claims(key.kind, &mut workload, moves) {
-            // Its status changes while the data is copied.
-            workload.metadata_mut().set_resource_version("");
-            replacement.writes.push(Request::new("PUT", object_path(&key, None), &workload));
         }
     }
     Box::pin(claims::copy(cluster, &replacement, &sources)).await?;
-    for (path, claim) in moves {
-        print::note(&format!(
-            "The claim {claim} has the data of {path}, which you can now delete on node {node}."
-        ));
-    }
+    moves.announce();
     Ok(())
 }
 
-/// Refuses a directory that something else would go on using.
-async fn check_others(
-    cluster: &Cluster,
-    moves: &BTreeMap<String, String>,
-    own: &[Stored],
-) -> Result<(), CliError> {
-    for kind in [Kind::Deployment, Kind::CronJob, Kind::StatefulSet, Kind::DaemonSet] {
-        let all: Vec<Value> =
-            cluster.list(kind, Some(&cluster.namespace), &Default::default()).await?;
-        for workload in &all {
-            if own.iter().any(|(key, _)| *key == json::key(kind, workload)) {
-                continue;
-            }
-            let volumes = Pod::of(crate::compose::marks::pod(workload)).spec().volumes();
-            let mut paths = volumes.iter().map(|volume| volume.host_path().path());
-            if let Some(path) = paths.find(|path| moves.contains_key(*path)) {
-                return Err(CliError::Usage(format!(
-                    "the volume {path} moves into a claim, but {} of another project mounts it too; take that project down first, and up again afterwards",
-                    json::name(workload)
-                )));
-            }
+/// Says which directories get a claim.
+pub(super) fn name_new(conversion: &Conversion, known: &Destination) {
+    for (path, directory) in
+        conversion.directories.iter().filter(|(_, directory)| directory.is_written)
+    {
+        let claim = text::distinct_name(&directory.volume);
+        if !known.claims.contains(&claim) {
+            print::note(&format!("{path} is stored in the claim {claim}, which starts empty."));
         }
     }
-    Ok(())
 }

@@ -8,7 +8,7 @@ use skiff_client::ListOptions;
 use skiff_client::request::object_path;
 use skiff_objects::{AnyObject as _, Pod};
 use skiff_operations::release::view::{self, is_workload};
-use skiff_operations::release::{Basis, Stored};
+use skiff_operations::release::{Basis, Stored, Target};
 use skiff_records::release::DEFAULT_HOSTNAME;
 use skiff_records::request::Request;
 
@@ -44,6 +44,15 @@ pub(super) async fn recorded(cluster: &Cluster, basis: &Basis) -> Result<Hostnam
     }
     hostnames.retain(|_, name| text::name(name) == *name);
     Ok(hostnames)
+}
+
+/// Gives a service that is renamed the hostname under which its data was written.
+pub(super) fn pass_on(basis: &Basis, target: &Target, hostnames: &mut Hostnames) {
+    for (service, former) in basis.renamed(target) {
+        if let Some(hostname) = hostnames.get(&former).cloned() {
+            hostnames.entry(service).or_insert(hostname);
+        }
+    }
 }
 
 /// The hostname that a workload's pods have, or would have if there were only one.

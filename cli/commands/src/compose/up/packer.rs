@@ -1,8 +1,8 @@
-//! Reads the volumes of the user's Docker with Skiff's own program, in a container there. `docker cp` would lose extended
+//! Reads the volumes and directories of the user's Docker with Skiff's own program, in a container there. `docker cp` would lose extended
 //! attributes, ACLs and holes.
 
-use std::io;
 use std::process::Stdio;
+use std::{fmt, io};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use skiff_api::protocol;
@@ -23,6 +23,23 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The ID of an image with the program.
 pub(super) struct Packer(String);
+
+/// What Docker can mount.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Volume(String),
+    /// A path on Docker's machine.
+    Directory(String),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(name) => write!(f, "the volume {name}"),
+            Self::Directory(path) => write!(f, "the directory {path}"),
+        }
+    }
+}
 
 fn failed(source: io::Error) -> CliError {
     CliError::process("cannot run `docker`", source)
@@ -74,17 +91,22 @@ impl Packer {
         Ok(Self(String::from_utf8_lossy(&imported.stdout).trim().to_owned()))
     }
 
-    /// Copies a volume to `pv/NAME`. The node checks the archive's checksum, so one that breaks off is refused.
+    /// Copies data to `pv/NAME`. The node checks the archive's checksum, so one that breaks off is refused.
     pub(super) async fn copy(
         &self,
         client: &Client,
-        volume: &str,
+        source: &Source,
         to: &str,
     ) -> Result<(), CliError> {
-        let unreadable =
-            |why: &str| CliError::Failed(format!("cannot read the volume {volume}: {why}"));
-        let mount =
-            format!("--mount=type=volume,source={volume},target={VOLUME},readonly,volume-nocopy");
+        let unreadable = |why: &str| CliError::Failed(format!("cannot read {source}: {why}"));
+        let fields = match source {
+            Source::Volume(name) => format!("type=volume,source={name},volume-nocopy"),
+            // Docker reads the flag as a line of CSV.
+            Source::Directory(path) => {
+                format!("type=bind,\"source={}\"", path.replace('"', "\"\""))
+            }
+        };
+        let mount = format!("--mount={fields},target={VOLUME},readonly");
         let mut run =
             docker(&["run", "--rm", "--network=none", "--log-driver=none", &mount, &self.0]);
         let mut container = run.args(COMMAND).stdout(Stdio::piped()).spawn().map_err(failed)?;

@@ -5,19 +5,21 @@ use skiff_api::Kind;
 use skiff_operations::Error;
 use skiff_operations::release::{Dependency, Role, Service, Target, Until};
 
+use crate::args::UpArgs;
 use crate::client::input::Manifest;
 use crate::compose::convert::{self, Conversion, OrderedService};
 use crate::compose::diagnostic::KeyPath;
 use crate::compose::marks;
-use crate::compose::project::{Project, ProjectName};
+use crate::compose::project::Project;
 use crate::output::error::CliError;
 
 pub(super) fn of(
-    id: &ProjectName,
+    project: &Project,
     conversion: &Conversion,
     known: &convert::Destination,
+    args: &UpArgs,
 ) -> Target {
-    let desired = |objects: &[Value]| marks::desired(id, &known.namespace, objects);
+    let desired = |objects: &[Value]| marks::desired(&project.id, &known.namespace, objects);
     let mut shared = desired(&conversion.shared);
     // An existing claim may have been resized or moved, or be shared with another project.
     shared.retain(|desired| {
@@ -42,8 +44,19 @@ pub(super) fn of(
         });
         Service { name: name.clone(), objects, after: after.collect(), role }
     };
-    let services = conversion.steps.iter().map(service).collect();
-    Target { shared, services, moves: conversion.moves.clone(), ..Target::default() }
+    let services: Vec<_> = conversion.steps.iter().map(service).collect();
+    Target {
+        unwritten: project
+            .services()
+            .filter(|name| services.iter().all(|service| service.name != *name))
+            .collect(),
+        shared,
+        services,
+        moves: conversion.moves.clone(),
+        left_data: args.release.leave_data.clone(),
+        shared_data: args.share_data.clone(),
+        ..Target::default()
+    }
 }
 
 /// Adds the file and the line to the error of an object that the server has refused.

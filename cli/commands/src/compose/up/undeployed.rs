@@ -52,7 +52,7 @@ pub(crate) async fn prepare(
     let basis = Box::pin(marks::project(cluster, &project.id).preview()).await?;
     let prepared = Box::pin(request.prepare(cluster, &basis, &Source::default())).await?;
     // Data that the service has today must not be left behind for an empty volume.
-    basis.check_data(&prepared.target).map_err(skiff_operations::Error::from)?;
+    marks::project(cluster, &project.id).check_data(&basis, &prepared.target, false).await?;
     let service = prepared.target.services.iter().find(|service| service.name == name);
     let service = service.ok_or_else(|| CliError::Usage(format!("there is no service {name}")))?;
     Box::pin(prepared.images.send()).await?;

@@ -155,8 +155,8 @@ fn a_drill_passes_only_if_a_new_cluster_gets_a_working_application() {
         skiff backup schedule main --to node/n0 --max-pause 2m --suspend --password-file ~/password";
     let script = r#"drill() { skiff backup now; exits "$1" "$2" skiff backup drill default --timeout 1m; cat ~/output; }
         other() { echo "services: {other: {build: ., command: /busybox sh /main.sh worker, $1}}" >compose.override.yaml; }
-        up() { skiff compose up --remove-orphans; }
-        mkdir pgdata; other 'volumes: [./pgdata:/d]'; skiff compose up --build
+        up() { skiff compose up --remove-orphans "$@"; }
+        mkdir ~/pgdata; other "volumes: [$HOME/pgdata:/d]"; skiff compose up --build
         says 'is not backed up' skiff backup now; says 'complete, without 1 part' skiff backup list
         drill 2 'the backup lacks the host path'
         skiff backup drill default --every 1d
@@ -164,7 +164,7 @@ fn a_drill_passes_only_if_a_new_cluster_gets_a_working_application() {
         fails 'host path' skiff status; skiff backup drill default --remove
 
         other 'network_mode: host, volumes: [own:/d]'; echo 'volumes: {own: }' >>compose.override.yaml
-        skiff compose down; up; skiff compose exec other /busybox cp /main.sh /d/
+        skiff compose down; up --leave-data ~/pgdata; skiff compose exec other /busybox cp /main.sh /d/
         drill 2 'opens claim app-own'
         skiff annotate pvc app-own skiff.io/backup=false
         drill 0 'passed, without claim app-own, which is excluded'

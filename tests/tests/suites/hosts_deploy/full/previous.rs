@@ -4,6 +4,7 @@ use skiff_tests::clients::installed;
 use skiff_tests::cluster::UP_MAX;
 use skiff_tests::skiff::{binary, with_binary};
 
+use crate::hosts_deploy::identity::{self, BASE, with_nodes};
 use crate::hosts_deploy::releases::{released, run};
 
 #[test]
@@ -28,5 +29,27 @@ fn releases_and_restore_points_of_version_0_3_roll_back() {
         skiff rollback 2; serves v2-a; migrated v1 v2 v3
         says 'the data of release 1' skiff rollback 1 --with-data --yes; serves v1-a; migrated v1
         version v4; skiff compose up --build; serves v4-a; migrated v1 v4",
+    );
+}
+
+#[test]
+fn a_bind_mount_of_version_0_3_keeps_its_data_from_another_checkout() {
+    let mut developer = with_binary(&installed("release-0.3.0/skiff"), || {
+        let services = "services: {db: {<<: *base, volumes: [./data:/data], environment: [WORD]}}";
+        let developer = with_nodes(1, &[BASE, services].concat());
+        identity::run(&developer, "skiff compose up; inside db 'echo row >/data/rows'");
+        developer
+    });
+    developer.world.cluster.restart_server();
+    developer.world.cluster.agent("n0").terminate(UP_MAX);
+    developer.join(0..1);
+    developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
+    identity::run(
+        &developer,
+        "mkdir -p ~/ci/app/data; cp compose.yaml ~/ci/app; cd ~/ci/app; echo other >data/rows
+        WORD=a skiff compose up; same $(inside db 'cat /data/rows') row
+        skiff compose down; skiff compose up; same $(inside db 'cat /data/rows') row
+        skiff compose import; rm -r ~/app/data
+        skiff rollback 1 --yes; same $(inside db 'cat /data/rows') row",
     );
 }
