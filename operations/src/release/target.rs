@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind};
 use skiff_diagnosis::plan::{Question, Scenario};
 use skiff_node_contract::answer::{Check, Grade};
 use skiff_objects::{AnyObject as _, Pod};
-use skiff_records::release::Image;
+use skiff_records::release::{Image, STOPPED};
 use skiff_records::request::Request;
 
 use super::project::SERVICE_KINDS;
@@ -260,11 +260,14 @@ impl Target {
         images.collect()
     }
 
-    /// The numbers of pods that it changes, as they are now.
+    /// The numbers of pods that it changes, as they are now. A stopped service counts as it was before, so that a
+    /// rollback does not stop it again.
     pub(super) fn replicas_before(&self, live: &[Stored]) -> BTreeMap<String, i32> {
         let changed = self.services.iter().filter_map(|service| {
             let wanted = service.workload()?;
-            let before = view::replicas(find(live, &wanted.key)?)?;
+            let stored = find(live, &wanted.key)?;
+            let stopped = annotation(stored, STOPPED).parse().ok();
+            let before = view::replicas(stored).filter(|count| *count > 0).or(stopped).unwrap_or(0);
             let after = view::replicas(&wanted.value)?;
             (before != after).then(|| (service.name.clone(), before))
         });

@@ -374,3 +374,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_rollback_does_not_stop_what_was_stopped_before_its_release() {
+    let scaled = |count: i32| workload(Kind::Deployment, "web", json!({"replicas": count}));
+    let services = vec![Service { objects: vec![scaled(2)], ..service("web", "a", &[]) }];
+    let target = Target { services, ..Target::default() };
+    for (case, count, stopped, expected) in [
+        ("stopped", 0, "2", None),
+        ("stopped with fewer", 0, "1", Some(1)),
+        ("scaled", 0, "", Some(0)),
+        ("started by hand", 3, "1", Some(3)),
+    ] {
+        let mut stored = scaled(count);
+        stored.value["metadata"]["annotations"] = json!({"compose.skiff.io/stopped": stopped});
+        let before = target.replicas_before(&[(stored.key, stored.value)]);
+        assert_eq!(before.get("web").copied(), expected, "{case}");
+    }
+}

@@ -96,6 +96,15 @@ fn is_outside_containers(node: &skiff_objects::Node) -> bool {
         && addresses.any(|address| UdpSocket::bind((address, 0)).is_ok())
 }
 
+/// The relative paths that have a claim.
+fn claimed_directories(basis: &Basis) -> BTreeSet<String> {
+    let claims =
+        basis.live.iter().map(|(_, object)| object).filter(|claim| !import::is_unfinished(claim));
+    claims
+        .filter_map(|claim| Some(claim.metadata().annotations().get(DIRECTORY)?.to_owned()))
+        .collect()
+}
+
 /// The host paths and the copies that the project's services mount, also after `down`.
 fn deployed_mounts(basis: &Basis) -> Vec<DeployedMount> {
     let mut mounts = Vec::new();
@@ -133,14 +142,10 @@ pub(super) async fn target(
     let claims =
         cluster.list(Kind::PersistentVolumeClaim, Some(namespace), &ListOptions::default()).await?;
     let (known, directories) = host_data(cluster, id, &basis.live, &nodes).await?;
-    let own_claims =
-        basis.live.iter().map(|(_, object)| object).filter(|claim| !import::is_unfinished(claim));
     let paths = KnownPaths {
         is_on_node: nodes.iter().any(|node| node.is_here),
         is_import: asked.is_import,
-        claims: own_claims
-            .filter_map(|claim| Some(claim.metadata().annotations().get(DIRECTORY)?.to_owned()))
-            .collect(),
+        claims: claimed_directories(basis),
         host_paths: known.paths.clone(),
         deployed: deployed_mounts(basis),
     };

@@ -221,6 +221,29 @@ impl Request<'_> {
         Ok((attempt, prepared.filter(|_| is_first)))
     }
 
+    /// What the conversion must know of the cluster, apart from routes and images.
+    async fn destination(
+        &self,
+        cluster: &Cluster,
+        project: &Project,
+        basis: &Basis,
+    ) -> Result<convert::Destination, CliError> {
+        let args = self.args;
+        let asked = placement::Asked {
+            node: args.target.node.as_deref(),
+            services: &args.services,
+            starts_empty: args.start_empty,
+            is_import: false,
+        };
+        let mut known = placement::target(cluster, project, basis, asked).await?;
+        known.moves_directories = true;
+        known.without_dependencies = args.no_deps;
+        known.serving_http = routes::serving_http(project, basis);
+        known.clone = clone::hosts(cluster).await?;
+        known.hostnames = hostnames::recorded(cluster, basis).await?;
+        Ok(known)
+    }
+
     async fn prepare<'a>(
         &self,
         cluster: &'a Cluster,
@@ -234,18 +257,7 @@ impl Request<'_> {
             let checked = basis.check_source(source);
             checked.map_err(skiff_operations::Error::from)?;
         }
-        let asked = placement::Asked {
-            node: args.target.node.as_deref(),
-            services: &args.services,
-            starts_empty: args.start_empty,
-            is_import: false,
-        };
-        let mut known = placement::target(cluster, project, basis, asked).await?;
-        known.moves_directories = true;
-        known.without_dependencies = args.no_deps;
-        known.serving_http = routes::serving_http(project, basis);
-        known.clone = clone::hosts(cluster).await?;
-        known.hostnames = hostnames::recorded(cluster, basis).await?;
+        let mut known = Box::pin(self.destination(cluster, project, basis)).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         losses::check(project, &draft, basis, &known, args)?;
@@ -271,7 +283,7 @@ impl Request<'_> {
             Box::pin(former::check(cluster, &project.id, &conversion, &known)).await?;
         }
         directories::name_new(&conversion, &known);
-        let adapted = anonymous::prepare(cluster, &mut conversion, existing);
+        let adapted = anonymous::prepare(cluster, &mut conversion, existing, args.start_empty);
         let keeping = Box::pin(adapted).await?;
         versions::apply(&mut conversion);
         conversion.shared.extend(logins);

@@ -5,7 +5,7 @@ use skiff_tests::developer::Developer;
 use super::identity::{BASE, run, with_nodes};
 
 /// Defines `on_node COMMAND…`, which runs on the machine of `n0`, and `docker_of_node`.
-pub(super) fn node_functions(developer: &Developer) -> String {
+fn node_functions(developer: &Developer) -> String {
     let network = developer.world.hosts().namespace_file(0);
     let daemon = developer.world.docker(0).host.expect("a daemon of the test");
     format!("on_node() {{ nsenter --net={} \"$@\"; }}; docker_of_node={daemon}", network.display())
@@ -23,6 +23,7 @@ fn a_directory_keeps_its_files_through_an_import_a_rename_and_another_checkout()
         docker -H $docker_of_node create -v ~/old/data:/data --label=com.docker.compose.{project=app,service=db,oneoff=False,container-number=1} \
             $(sed -n 's/^  image: //p' compose.yaml) true
         fails 'Docker on node n0 has data of this project' skiff compose up
+        fails 'skiff compose import ./data' on_node skiff compose up
         says 'imported from the directory' env DOCKER_HOST=$docker_of_node skiff compose import ./data
         skiff compose up
         same "$(inside db 'cat /data/rows'; inside web 'cat /public/page /conf/sites/*')" $'row\npage\nsite'

@@ -259,6 +259,10 @@ impl Binds {
         let is_database = own.is_written && found == Found::Database;
         let stays_writable = own.is_written && (is_database || !own.is_deployed_as_copy(known));
         if known.is_on_node && (!has_copy || stays_writable) {
+            if found.is_empty() {
+                // Docker Compose may have its data in another checkout.
+                self.note_directory(&root.path, &request, None);
+            }
             return Some(self.host_path(
                 root.path.clone(),
                 root.place.display().to_string(),
@@ -282,7 +286,7 @@ impl Binds {
             (None, _) if found.is_empty() => Some(self.claim(path, &request, None)),
             (Some(_), _) if found.is_empty() => {
                 request.warn(format!("{path} is empty or missing here, so the service gets an empty directory"));
-                self.claim(path, &request, None);
+                self.note_directory(path, &request, None);
                 Some(Source::Empty)
             }
             (None, _) => request.refuse(format!(
@@ -313,6 +317,11 @@ impl Binds {
     }
 
     fn claim(&mut self, path: &str, request: &Request<'_>, host_path: Option<String>) -> Source {
+        self.note_directory(path, request, host_path);
+        Source::Claim(path.to_owned(), request.below(path))
+    }
+
+    fn note_directory(&mut self, path: &str, request: &Request<'_>, host_path: Option<String>) {
         let Request { own, context, .. } = request;
         let directory = self.directories.entry(path.to_owned()).or_insert_with(|| Directory {
             volume: anonymous::directory_name(context.project, path),
@@ -321,14 +330,12 @@ impl Binds {
             host_path,
             ..Directory::default()
         });
-        let below = request.below(path);
         directory.is_written |= own.is_written;
         directory.mounts.push(DirectoryMount {
             service: own.service.clone(),
             target: own.target.clone(),
-            below: below.clone(),
+            below: request.below(path),
         });
-        Source::Claim(path.to_owned(), below)
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) use skiff_operations::release::carried::VOLUME;
 
 use super::build::ObjectBuilder;
 use super::item::{Fields, Item};
-use super::{Context, ProjectName, anonymous, content, extension, text};
+use super::{Context, Destination, ProjectName, anonymous, content, extension, text};
 
 /// The annotation of a directory's claim, with its path in the Compose file. Only `down --purge` deletes such a claim.
 pub(crate) const DIRECTORY: &str = "compose.skiff.io/directory";
@@ -158,19 +158,7 @@ impl<'r> Volumes<'r> {
             }
             self.moves.insert(path, claim.clone());
         } else if is_new && (is_external || is_remote) {
-            let what = if is_external {
-                "is external"
-            } else {
-                "is stored by a driver, which is not supported"
-            };
-            let advice = format!("`skiff compose import {claim}` copies it from Docker");
-            match &target.paths {
-                None => item.warn(format!("the volume {what}, and the claim {claim} starts empty; {advice}")),
-                Some(known) if known.is_import || target.starts_empty => {}
-                Some(_) => item.error(format!(
-                    "the volume {what}, and the cluster has no claim {claim}; {advice}. Or create that claim yourself, or pass --start-empty"
-                )),
-            }
+            report_missing(item, &claim, is_external, target);
         }
         self.wishes.insert(claim.clone(), wish);
         let object = self
@@ -183,6 +171,19 @@ impl<'r> Volumes<'r> {
             ));
         }
         Some(Place::Claim(claim))
+    }
+}
+
+/// Refuses to give an empty claim to a volume whose data is somewhere else.
+fn report_missing(item: &Item<'_>, claim: &str, is_external: bool, target: &Destination) {
+    let what = if is_external { "is external" } else { "has a driver that is not supported" };
+    let advice = format!("`skiff compose import {claim}` copies it from Docker");
+    match &target.paths {
+        None => item.warn(format!("the volume {what}, and the claim {claim} starts empty; {advice}")),
+        Some(known) if known.is_import || target.starts_empty => {}
+        Some(_) => item.error(format!(
+            "the volume {what}, and the cluster has no claim {claim}; {advice}. Or create that claim yourself, or pass --start-empty"
+        )),
     }
 }
 

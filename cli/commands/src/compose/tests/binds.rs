@@ -121,6 +121,11 @@ fn a_relative_path_is_never_silently_empty_and_stays_what_it_was() {
             "{case}: {found}"
         );
     }
-    let found = sources("s0: {<<: *a, configs: [c]}", &files, known(""));
+}
+
+#[test]
+fn a_config_that_is_too_large_is_refused() {
+    let large = "x".repeat(251 << 10);
+    let found = sources("s0: {<<: *a, configs: [c]}", &[("big", &large)], known(""));
     assert!(found.contains("cannot send ./big: it takes at least 251 KiB"), "{found}");
 }

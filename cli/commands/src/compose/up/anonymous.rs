@@ -45,6 +45,7 @@ pub(super) async fn prepare(
     cluster: &Cluster,
     conversion: &mut Conversion,
     live: &[Stored],
+    starts_empty: bool,
 ) -> Result<Keeping, CliError> {
     let mut keeping = Keeping::default();
     for step in &mut conversion.steps {
@@ -62,7 +63,15 @@ pub(super) async fn prepare(
         };
         if service.may_have_unclaimed_files() {
             for pod in pods(cluster, &service.step.unit.name).await? {
-                keeping.0.extend(service.carry_over(cluster, &pod).await);
+                let filled = filled_paths(cluster, &pod).await;
+                if filled.is_none() && !starts_empty {
+                    return Err(CliError::Usage(format!(
+                        "node {} does not say whether {} has files in anonymous volumes; wait for it, or pass --start-empty",
+                        pod.spec().node_name(),
+                        service.step.unit.name
+                    )));
+                }
+                keeping.0.extend(service.carry_over(cluster, &pod, filled));
             }
         }
         service.respect_files();
@@ -93,6 +102,12 @@ async fn pods(cluster: &Cluster, service: &str) -> Result<Vec<Pod>, CliError> {
     Ok(pods)
 }
 
+/// The paths of a pod's anonymous volumes that have files, if its node answers.
+async fn filled_paths(cluster: &Cluster, pod: &Pod) -> Option<Vec<String>> {
+    let request = Request::get(protocol::VOLUMES_ANONYMOUS).query("pod", pod.metadata().name());
+    cluster.client.json(request.query("namespace", &cluster.namespace)).await.ok()
+}
+
 impl Service<'_> {
     /// Whether it runs as an earlier version has converted it, and has volumes that such a pod takes with it.
     fn may_have_unclaimed_files(&self) -> bool {
@@ -106,15 +121,13 @@ impl Service<'_> {
     }
 
     /// Plans what becomes of one pod's anonymous volumes.
-    async fn carry_over(
+    fn carry_over(
         &mut self,
         cluster: &Cluster,
         pod: &Pod,
+        filled: Option<Vec<String>>,
     ) -> Option<(Key, BTreeMap<String, String>)> {
         let name = pod.metadata().name();
-        let request = Request::get(protocol::VOLUMES_ANONYMOUS).query("pod", name);
-        let request = request.query("namespace", &cluster.namespace);
-        let filled: Option<Vec<String>> = cluster.client.json(request).await.ok();
         let mut paths = self.wanted.anonymous().into_keys().collect::<Vec<_>>();
         paths.extend(filled.iter().flatten().cloned());
         let names: BTreeMap<_, _> =

@@ -17,10 +17,10 @@ use skiff_records::request::Request;
 
 use super::{claims, import};
 use crate::client::connect::Cluster;
-use crate::compose::convert::{Conversion, Destination};
+use crate::compose::convert::{Conversion, DIRECTORY, Destination};
 use crate::compose::host_data::HostData;
+use crate::compose::marks;
 use crate::compose::project::ProjectName;
-use crate::compose::{marks, text};
 use crate::output::error::CliError;
 use crate::output::print;
 
@@ -135,12 +135,12 @@ pub(super) async fn move_into_claims(
 
 /// Says which directories get a claim.
 pub(super) fn name_new(conversion: &Conversion, known: &Destination) {
-    for (path, directory) in
-        conversion.directories.iter().filter(|(_, directory)| directory.is_written)
-    {
-        let claim = text::distinct_name(&directory.volume);
-        if !known.claims.contains(&claim) {
-            print::note(&format!("{path} is stored in the claim {claim}, which starts empty."));
+    for claim in &conversion.shared {
+        let name = claim.metadata().name();
+        if let Some(path) = claim.metadata().annotations().get(DIRECTORY)
+            && !known.claims.contains(name)
+        {
+            print::note(&format!("{path} is stored in the claim {name}, which starts empty."));
         }
     }
 }

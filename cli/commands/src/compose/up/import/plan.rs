@@ -105,26 +105,17 @@ pub(super) async fn find(
         )));
     }
     for (claim, directory) in wanted {
-        let volume = json::annotation(&claim, VOLUME).to_owned();
-        let (source, lack) = match directory {
-            Some(directory) => (
-                directory_source(directory, &containers),
-                format!(
-                    "no container of the project mounts {}, and it has no files here",
-                    json::annotation(&claim, DIRECTORY)
-                ),
-            ),
-            None => (
-                existing.contains(&volume).then(|| Source::Volume(volume.clone())),
-                format!("Docker has no volume {volume}"),
-            ),
+        let volume = json::annotation(&claim, VOLUME);
+        let source = match directory {
+            Some(directory) => directory_source(directory, &containers),
+            None => existing.iter().find(|name| *name == volume).cloned().map(Source::Volume),
         };
         match source {
             Some(source) => found.push((source, claim)),
             None if selection.is_all() => {
-                print::warning(&format!("{lack}, so that is not imported"))
+                print::warning(&format!("{}, so that is not imported", lack(&claim)))
             }
-            None => return Err(CliError::Failed(lack)),
+            None => return Err(CliError::Failed(lack(&claim))),
         }
     }
     for (source, claim) in found {
@@ -135,6 +126,14 @@ pub(super) async fn find(
         name_left_out(project, &plan.imports, &containers).await?;
     }
     Ok(plan)
+}
+
+/// Says that Docker has no data for a claim.
+fn lack(claim: &Value) -> String {
+    match json::annotation(claim, DIRECTORY) {
+        "" => format!("Docker has no volume {}", json::annotation(claim, VOLUME)),
+        path => format!("no container of the project mounts {path}, and it has no files here"),
+    }
 }
 
 /// The claims for the anonymous volumes of the containers.
