@@ -80,8 +80,8 @@ impl Tunnel {
         let observed = Arc::clone(&self.view.borrow().observed_pods);
         let found =
             anonymous::directories(&*self.runtime, &self.volumes, &pod, observed.get(&*uid));
-        let mut found = found.await.map_err(io::Error::other)?;
-        let space = self.runtime.mount_space().await.map_err(io::Error::other)?;
+        let (mut found, space) =
+            tokio::try_join!(found, self.runtime.mount_space()).map_err(io::Error::other)?;
         let filled = move || {
             found.retain(|_, directory| has_files(directory));
             Ok(found.into_keys().collect())
