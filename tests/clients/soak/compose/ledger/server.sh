@@ -1,9 +1,9 @@
 #!/bin/sh
-# Holds a lock in each of its directories, as a database does, and leaves a file where another process has it.
-for directory in $DIRECTORIES; do
-  mkdir -p "$directory"
-  (flock -n 3 && exec sleep 86400 || touch "$directory/two-writers") 3>"$directory/lock" &
-done
+# Keeps writing its own mark to each of its directories. Marks that alternate there show two writers.
+mark=$(cut -c 1-8 /proc/sys/kernel/random/uuid)
 trap exit TERM
-sleep 86400 &
-wait
+for directory in $DIRECTORIES; do mkdir -p "$directory"; done
+while :; do
+  for directory in $DIRECTORIES; do echo "$mark" >>"$directory/marks"; done
+  usleep 200000
+done

@@ -5,7 +5,7 @@ in_each() {
   containers >running
   [ "$(wc -l <running)" -ge 2 ] || { echo 'a service does not run' >&2; return 1; }
   while read -r _ daemon id; do
-    docker -H "$daemon" exec "$id" sh -ec "for d in \$DIRECTORIES; do [ -e \$d/lock ]; $1; done"
+    docker -H "$daemon" exec "$id" sh -ec "for d in \$DIRECTORIES; do [ -e \$d/marks ]; $1; done"
   done <running
 }
 
@@ -14,7 +14,7 @@ write_rows() { in_each 'touch $d/row-'"$MARK$1"'; echo $d/row-'"$MARK$1" >writte
 
 # shellcheck disable=SC2016
 list_rows() {
-  in_each 'find $d -type f' >found
+  in_each 'find $d -type f; uniq $d/marks | sort | uniq -d | sed s/^/two-writers-/' >found
   grep /row- found | sed 's/^/ledger keeps /' || true
   [ "$SIDE" = skiff ] || return 0
   touch acknowledged
