@@ -29,7 +29,7 @@ pub(crate) async fn run(connection: &Connection, command: Command) -> Result<(),
             backup::run::<StateDecoder>(&connect(connection)?, &args).await
         }
         Command::Cluster(ClusterCommand::Restore(args)) => restore::run(&args),
-        Command::Cluster(ClusterCommand::Recover(args)) => recover::run(&args),
+        Command::Cluster(ClusterCommand::Recover(args)) => Box::pin(recover::run(args)).await,
         Command::Gateway(GatewayCommand::Routes(args)) => {
             routes::run(&connect(connection)?, &args).await
         }

@@ -30,6 +30,7 @@ pub mod members;
 pub(crate) mod pause;
 pub mod peers;
 mod reconcile;
+pub mod replaced;
 pub(crate) mod request;
 mod status;
 pub(crate) mod upgrade;

@@ -20,7 +20,8 @@ use crate::cluster::members::urls;
 use crate::cluster::peers::{self, Peers};
 use crate::cluster::{
     self, Cluster, joining,
-    locate::{self, Locator},
+    locate::Locator,
+    replaced::{self, Superseded},
 };
 use crate::findings::{Scanner, alerts};
 use crate::identity::audit::Audit;
@@ -66,6 +67,8 @@ pub struct Server {
     pub agent_token: PathBuf,
     /// The file with the servers' join token.
     pub server_token: PathBuf,
+    data_dir: PathBuf,
+    successor: watch::Receiver<Option<String>>,
     store: Store,
     cluster: Cluster,
     peers: Peers,
@@ -90,11 +93,10 @@ impl Server {
         let created_cluster = !joining::holds_cluster(dir) && config.join.servers.is_empty();
         let (record, me, former) = naming::resolve_identity(&config, address).await?;
         let (roster, names) = (Roster::new(&record), naming::names(&config, address));
-        let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
+        let (pki, mut unopened) = opening::read_files(&config, &record, &names).await?;
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
-        locate::check_move(&dialling, &record.founders, former.as_ref(), &me).await?;
-        cluster::versions::check_servers(&dialling, &roster.members(), record.id).await?;
+        opening::ask_others(dir, &dialling, (&record, &me, former), &mut unopened).await?;
         let local_url = naming::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &local_url, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
@@ -106,12 +108,11 @@ impl Server {
         let cluster = Cluster::new(&store, &pki, dialling, &record.founders);
         reports.nodes.use_data_dir(dir);
         let applied = Applied::new(store.clone(), reports.nodes.clone(), peers.clone());
-        let access = (Arc::clone(&audit), oidc);
         let locator = Locator::new(&cluster, &roster, &me, &config.join);
         let scanner = Scanner::new(&cluster, &reports, config.ingress_check, dir);
         let backups = Backups::new(&store, &reports.nodes, &pki, config.clones);
         let own = (&config, &locator, &scanner, &backups);
-        let served = routes::all(own, &hub, &reports, &peers, &applied, access);
+        let served = routes::all(own, &hub, &reports, &peers, &applied, (audit.clone(), oidc));
         let maintenance = maintenance_of(&config, &locator, &reports, local_url, network);
 
         let mut tasks = supervised(&reports.panics, scanner, backups, &cluster, &hub, &stop);
@@ -120,7 +121,7 @@ impl Server {
             tokio::spawn(leader::run(store.clone(), hub, reports, pki, stop.clone())),
             tokio::spawn(upgrade::end_trial(store.clone(), stop.clone())),
             tokio::spawn(opening::write_journal(store.clone(), stop.clone())),
-            tokio::spawn(locator.run(stop.clone())),
+            tokio::spawn(locator.clone().run(stop.clone())),
             tokio::spawn(maintenance.run(stop.clone())),
         ]);
         tracing::info!(%address, member = record.id, "the server is ready");
@@ -133,6 +134,8 @@ impl Server {
             kubeconfig,
             agent_token: dir.join(Usage::Agent.file()),
             server_token: dir.join(Usage::Server.file()),
+            data_dir: dir.to_owned(),
+            successor: locator.successor.subscribe(),
             store,
             cluster,
             peers,
@@ -154,6 +157,16 @@ impl Server {
     #[must_use]
     pub fn gateway_applied(&self) -> watch::Sender<Revision> {
         self.applied.gateway()
+    }
+
+    /// Returns when this server learns that the cluster has gone on without it. The caller must then stop it.
+    pub async fn replaced(&self) -> Superseded {
+        let mut successor = self.successor.clone();
+        let name = successor.wait_for(Option::is_some).await.ok().and_then(|name| name.clone());
+        match name {
+            Some(name) => replaced::mark(&self.data_dir, &name),
+            None => std::future::pending().await,
+        }
     }
 
     /// Transfers leadership if another voter exists, stops serving, then closes the store.

@@ -59,6 +59,8 @@ pub enum Event {
     Fault(usize),
     /// The simulated administrator takes its next step.
     Operator,
+    /// The takeover by the second of two servers takes its next step.
+    Takeover,
     /// The replicated volume takes its next step.
     Volume,
     /// Check whether the cluster has healed.

@@ -79,7 +79,8 @@ pub fn schedule(options: &Options, rng: &mut Rng) -> Vec<ScheduledFault> {
     let end = Time::default() + options.length;
     let mut faults = Vec::new();
     let mut at = Time::default() + WARM_UP;
-    let kinds = options.faults.clone();
+    let mut kinds = options.faults.clone();
+    kinds.retain(|kind| *kind != Fault::Takeover);
     while !kinds.is_empty() {
         at = at + millis(rng.between(PAUSE.0, PAUSE.1));
         if at >= end {
@@ -148,7 +149,8 @@ fn draw(
         Fault::Transfer => (FaultAction::Transfer, None),
         Fault::Replace => (FaultAction::Replace(server), None),
         Fault::Restart if options.nodes > 0 => on_node(FaultAction::EndAgent, rng),
-        Fault::Restart => return None,
+        // A takeover depends on the state of the cluster, so it cannot be drawn in advance.
+        Fault::Restart | Fault::Takeover => return None,
         Fault::Rollback => until(FaultAction::Snapshot(server), FaultAction::RollBack(server)),
         Fault::Pause => until(FaultAction::Pause(server), FaultAction::Resume(server)),
     })

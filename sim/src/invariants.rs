@@ -16,6 +16,7 @@ pub mod linearizable;
 pub mod order;
 pub mod placement;
 pub mod priorities;
+pub mod replaced;
 pub mod revisions;
 pub mod schedule;
 pub mod single_writer;
@@ -45,34 +46,46 @@ pub struct Violation {
 /// The result of an invariant check. The error describes the violation.
 type CheckResult = Result<(), String>;
 
-/// Every change that any server has applied, ordered by revision and starting at revision 1.
+/// Every change that any server has applied, ordered by revision.
 #[derive(Debug, Default)]
-pub struct Log(Vec<Change>);
+pub struct Log {
+    /// The revision before the first change: 0, or that of a recovered state.
+    base: u64,
+    changes: Vec<Change>,
+}
 
 impl Log {
     /// The change that produced a revision.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Option<&Change> {
-        self.0.get(usize::try_from(revision.0.checked_sub(1)?).ok()?)
+        self.changes.get(usize::try_from(revision.0.checked_sub(self.base + 1)?).ok()?)
     }
 
     /// The changes whose revision is greater than `behind` and at most `to`.
     pub fn between(&self, behind: Revision, to: Revision) -> impl Iterator<Item = &Change> {
-        let index = |revision: Revision| usize::try_from(revision.0).unwrap_or(usize::MAX);
-        self.0.iter().take(index(to)).skip(index(behind))
+        let index = |revision: Revision| {
+            usize::try_from(revision.0.saturating_sub(self.base)).unwrap_or(usize::MAX)
+        };
+        self.changes.iter().take(index(to)).skip(index(behind))
     }
 
     /// The latest revision.
     #[must_use]
     pub const fn latest(&self) -> Revision {
-        Revision(self.0.len() as u64)
+        Revision(self.base + self.count())
+    }
+
+    /// The number of changes since the start, or since the recovery.
+    #[must_use]
+    pub const fn count(&self) -> u64 {
+        self.changes.len() as u64
     }
 
     /// Appends a change if it has the next revision, and returns whether it did.
     fn add(&mut self, change: &Change) -> bool {
         let is_next = change.revision == self.latest().next();
         if is_next {
-            self.0.push(change.clone());
+            self.changes.push(change.clone());
         }
         is_next
     }
@@ -184,6 +197,15 @@ impl InvariantChecker {
         self.record(agreement::SENTENCE, agreed);
     }
 
+    /// Goes on from the state of `skiff cluster recover`, which may lack acknowledged writes. The clients' history is
+    /// checked up to here, and no further.
+    pub fn go_on_from(&mut self, state: &State, servers: usize) {
+        self.check_history();
+        self.log = Log { base: state.revision().0, changes: Vec::new() };
+        self.objects = state.objects().cloned().collect();
+        self.agreement = Agreement::new(servers);
+    }
+
     /// Records that a server considers itself the leader in `term`.
     pub fn leads(&mut self, server: usize, term: u64) {
         self.silence.leads(server, term);
@@ -220,6 +242,9 @@ impl InvariantChecker {
 
     /// Checks the invariants that need the complete client history.
     pub fn check_history(&mut self) {
+        if self.log.base > 0 {
+            return;
+        }
         let kept = acknowledged::check(&self.log, &self.history);
         self.record(acknowledged::SENTENCE, kept);
         let linear = linearizable::check(&self.history);

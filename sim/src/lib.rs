@@ -85,7 +85,7 @@ pub fn simulate(options: &Options) -> Report {
         options: options.clone(),
         hash: context.trace.hash(),
         events: world.events,
-        changes: context.checker.log.latest().0,
+        changes: context.checker.log.count(),
         operations: context.checker.history.len(),
         healed_after: world.healed_after(),
         volume: world.volume.as_ref().map(|volume| volume.volume.coverage()),

@@ -36,9 +36,13 @@ impl Operator {
 
     /// Starts replacing a server. Only one at a time, because losing two of three servers would lose the quorum.
     pub(crate) fn replace(&mut self, context: &mut Context, index: usize, server: &mut Server) {
-        if self.0.is_some() || context.options.servers < 3 {
-            return;
+        if self.0.is_none() && context.options.servers >= 3 {
+            self.begin(context, index, server);
         }
+    }
+
+    /// Gives a server an empty disk, and has it join under a new id.
+    pub(crate) fn begin(&mut self, context: &mut Context, index: usize, server: &mut Server) {
         let (lost, new) = server.replace_machine(context);
         context.log(format_args!("member {lost} is lost and will be replaced by {new}"));
         self.0 = Some(Replacement { server: index, lost, new, pending: None });
@@ -56,7 +60,7 @@ impl Operator {
             return;
         };
         if replacement.step(context, servers) {
-            context.log(format_args!("member {} is now a voter", replacement.new));
+            context.log(format_args!("member {} has joined", replacement.new));
             self.0 = None;
         } else {
             self.schedule_check(context);
@@ -85,11 +89,10 @@ impl Replacement {
         }
         let next = if votes(self.lost) {
             MemberChange::Remove(self.lost)
-        } else if votes(self.new) {
-            return true;
-        } else if learns(self.new) {
+        } else if votes(self.new) || learns(self.new) {
+            // The leader decides about its vote.
             context.after(millis(1), Event::StartServer(self.server));
-            MemberChange::Promote(self.new)
+            return votes(self.new) || servers.len() == 2;
         } else {
             MemberChange::AddLearner(self.new)
         };

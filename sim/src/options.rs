@@ -35,11 +35,13 @@ pub enum Fault {
     Restart,
     /// A follower boots from an earlier snapshot of its disk. With [`Workload::Volume`], so does a copy's node.
     Rollback,
+    /// With two servers and [`Workload::Volume`]: the voter's machine is lost, the other is recovered, and the first returns.
+    Takeover,
 }
 
 impl Fault {
     /// All kinds of faults.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Crash,
         Self::Partition,
         Self::Loss,
@@ -53,6 +55,7 @@ impl Fault {
         Self::Replace,
         Self::Restart,
         Self::Rollback,
+        Self::Takeover,
     ];
 
     const fn name(self) -> &'static str {
@@ -70,6 +73,7 @@ impl Fault {
             Self::Replace => "replace",
             Self::Restart => "restart",
             Self::Rollback => "rollback",
+            Self::Takeover => "takeover",
         }
     }
 }

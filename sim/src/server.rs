@@ -5,6 +5,7 @@ pub(crate) mod decide;
 mod disk;
 mod fencing;
 mod loops;
+mod membership;
 mod open;
 mod peers;
 mod replication;
@@ -25,6 +26,7 @@ use skiff_store::watch::WatchHub;
 use crate::context::Context;
 use crate::event::{Event, ServerThread};
 use crate::message::{Call, CallError, Message, Peer, Request};
+use crate::operator::Changing;
 use crate::time::{Time, micros, millis};
 use loops::Loops;
 use open::{Feed, Outbox};
@@ -106,6 +108,11 @@ impl Server {
             held: Vec::new(),
             slow_disk: None,
         }
+    }
+
+    /// The member id.
+    pub(crate) const fn id(&self) -> u64 {
+        self.id
     }
 
     /// Whether the process exists, even if it is paused.
@@ -364,7 +371,9 @@ impl ServerStep<'_> {
         };
         let sent =
             self.running.last_heartbeats.iter().map(|(node, (_, sent))| (node.clone(), *sent));
-        if loops.fencing.begin(&env, sent) | loops.check_health(context, &env, heartbeats) {
+        let has_proposed =
+            loops.fencing.begin(&env, sent) | loops.check_health(context, &env, heartbeats);
+        if loops.membership.step(context, &env) || has_proposed {
             self.schedule(context, ServerThread::Driver);
         }
     }

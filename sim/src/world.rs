@@ -1,5 +1,6 @@
 //! The simulation's event loop: dispatches each event to its server, agent or client until the run ends.
 
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod volume;
@@ -20,6 +21,7 @@ use crate::options::{Options, Workload};
 use crate::server::Server;
 use crate::time::Time;
 use crate::watcher::Watcher;
+use takeover::Takeover;
 use volume::ClusterVolume;
 
 /// Number of simulated clients.
@@ -40,6 +42,7 @@ pub struct World {
     agents: Vec<Agent>,
     clients: Vec<Client>,
     operator: Operator,
+    takeover: Takeover,
     pub(crate) volume: Option<ClusterVolume>,
     fault_schedule: Vec<ScheduledFault>,
     /// When the faults ended.
@@ -85,6 +88,7 @@ impl World {
             ClusterVolume::new(&mut context)
         });
         Self {
+            takeover: Takeover::new(&mut context),
             context,
             servers,
             agents,
@@ -148,7 +152,12 @@ impl World {
                     }
                 })
             }
-            Event::StartServer(index) => self.on_server(index, Server::start),
+            Event::StartServer(index) | Event::StartAgent(index)
+                if self.takeover.keeps_off(index) => {}
+            Event::StartServer(index) => {
+                self.ask(index);
+                self.on_server(index, Server::start)
+            }
             Event::Agent { agent, incarnation, task } => self.run_agent(agent, incarnation, task),
             Event::StartAgent(index) => self.on_agent(index, Agent::start),
             Event::Watchdog(index) => self.on_agent(index, Agent::watch),
@@ -158,6 +167,7 @@ impl World {
             Event::Broken { peer, id } => self.broken(peer, id),
             Event::Fault(index) => self.fault(index),
             Event::Operator => self.operator.step(&mut self.context, &mut self.servers),
+            Event::Takeover => self.step_takeover(),
             Event::Volume => self.step_volume(),
             Event::CheckHealed => self.check_healed(),
         }
@@ -410,12 +420,16 @@ impl World {
         if clients.chain(agents).any(lost) {
             return Some("a watcher has not noticed that its connection is broken".into());
         }
-        if !self.operator.is_done() {
+        if !self.operator.is_done() || self.takeover.keeps_off(0) {
             return Some("a server is being replaced".into());
         }
+        let mut groups =
+            self.servers.iter().filter_map(Server::member).map(|member| member.status());
+        if groups.any(|status| status.voters.len() == 2) {
+            return Some("two servers vote".into());
+        }
         if let Some(cluster) = &self.volume {
-            // Without any in-sync image, the pod rightly waits for an administrator.
-            if cluster.volume.is_destroyed() {
+            if cluster.awaits_administrator() {
                 return None;
             }
             if let Some(why) = cluster.why_not_healed(&self.context) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::api::{Api, Call};
-use crate::cluster::{Cluster, condition, items, members, text};
+use crate::cluster::{Cluster, condition, items, text};
 use crate::process::{Process, sibling};
 use crate::{given, wait};
 
@@ -32,16 +32,10 @@ impl SimulatedCluster {
         Self { agents: Vec::new(), cluster }
     }
 
-    /// Adds a server, and waits until it has the state and votes.
+    /// Adds a server, and waits until it has the state.
     pub fn add_server(&mut self) {
-        let voters = self.cluster.start_joining() + 1;
-        wait::until("the server is a voter", WAIT_MAX, || {
-            let status = self.cluster.status()?;
-            let found = members(&status)
-                .filter(|member| member["role"] == "leader" || member["role"] == "voter")
-                .count();
-            (found == voters && status["changing"] == false).then_some(()).ok_or(status.to_string())
-        });
+        let count = self.cluster.start_joining() + 1;
+        wait::until("the server has caught up", WAIT_MAX, || self.cluster.has_servers(count));
     }
 
     /// Starts the agents, and waits until all nodes are ready. All send their requests to the first server.

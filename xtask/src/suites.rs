@@ -86,7 +86,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_metrics", &[Nodes, Kubectl, Prometheus]),
     ("hosts_network_check", &[Nodes]),
     ("hosts_replicated_claims", &[Nodes, PowerCuts]),
-    ("hosts_restart", &[Machines, Busybox, Curl]),
+    ("hosts_restart", &[Machines, PowerCuts, Busybox, Curl]),
     ("hosts_shutdown", &[Nodes]),
     ("hosts_single_writer", &[Nodes]),
     ("hosts_soak", SOAK),

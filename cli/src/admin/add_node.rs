@@ -13,8 +13,8 @@ use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 use skiff_api::json;
 use skiff_api::{Key, Kind, protocol};
-use skiff_client::{Client, DeleteOptions, ListOptions};
-use skiff_commands::admin::cluster::{is_local, post};
+use skiff_client::{Client, DeleteOptions, ListOptions, Request};
+use skiff_commands::admin::cluster::{is_local, post, standby};
 use skiff_commands::admin::{token, upgrade::package::Binary};
 use skiff_commands::client::connect::{self, Cluster};
 use skiff_commands::output::error::CliError;
@@ -67,6 +67,12 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddNodeArgs) -> Result<(), Cli
     }
     installed?;
     print::line(&format!("{} has joined the cluster", args.destination))?;
+    if args.server_role
+        && let Ok(status) = client.json(Request::get(protocol::CLUSTER_STATUS)).await
+        && let Some(words) = standby(&status)
+    {
+        print::line(&words)?;
+    }
     Box::pin(pod_network::test(&client, args)).await
 }
 

@@ -14,6 +14,7 @@ mod ports;
 mod ready;
 mod running;
 mod selinux;
+pub(crate) mod service;
 mod systemd;
 pub(crate) mod uninstall;
 pub(crate) mod units;

@@ -7,7 +7,7 @@ use skiff_commands::output::print;
 use skiff_commands::output::print::quote;
 use skiff_commands::process;
 use skiff_control_plane::cluster::joining::JoinOptions;
-use skiff_control_plane::server::{Server, ServerConfig};
+use skiff_control_plane::server::{Server, ServerConfig, ServerError};
 use skiff_node_agent::AgentConfig;
 use skiff_util::systemd;
 
@@ -71,7 +71,7 @@ async fn serve(
         stopped = &mut stopped => return stopped,
         started = Box::pin(Server::start(config)) => started,
     };
-    let server = started.map_err(|source| CliError::process("cannot start the server", source))?;
+    let server = started.map_err(|source| ended("cannot start the server", source))?;
     tokio::spawn(ballast);
     print::text(&banner(&server))?;
     let gateway = match gateway {
@@ -79,12 +79,26 @@ async fn serve(
         Some(gateway) => Some(gateway::start(gateway, &server).await?),
     };
     systemd::ready();
-    stopped.await?;
+    tokio::select! {
+        stopped = stopped => stopped?,
+        why = server.replaced() => {
+            server.stop().await;
+            return Err(ended("the server has stopped", why.into()));
+        }
+    }
     if let Some(gateway) = gateway {
         gateway.stop().await;
     }
     server.stop().await;
     Ok(())
+}
+
+/// Converts a server's error. systemd does not restart a server that has been superseded.
+fn ended(doing: &str, source: ServerError) -> CliError {
+    if matches!(source, ServerError::Superseded(_)) {
+        return CliError::Refused { doing: doing.to_owned(), source: Box::new(source) };
+    }
+    CliError::process(doing, source)
 }
 
 /// Declares the sockets that systemd keeps open across a restart.

@@ -1,7 +1,6 @@
 //! What a diagnosis needs beyond the replicated state: what the leader has in memory, and what it must ask for.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +12,7 @@ use skiff_engine::Viewer;
 use skiff_engine::controllers::Panicked;
 use skiff_engine::controllers::network::addresses::Problems;
 use skiff_engine::journal::EditView;
+use skiff_engine::policy::servers;
 
 /// The inputs of a diagnosis.
 #[derive(Clone, Copy)]
@@ -33,6 +33,9 @@ pub struct Context<'a> {
 pub struct Observations {
     /// The voting servers by name, and whether each responds to the leader.
     pub voters: BTreeMap<String, bool>,
+    /// The same for the servers that do not vote.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub learners: BTreeMap<String, bool>,
     /// The address that each server advertises.
     pub server_addresses: BTreeMap<String, String>,
     /// The gateways that report to the leader.
@@ -59,12 +62,19 @@ pub struct Observations {
 impl Observations {
     /// Whether a server runs on a node's machine.
     pub(crate) fn shares_machine(&self, server: &str, node: &Object) -> bool {
-        let advertised =
-            self.server_addresses.get(server).and_then(|address| address.rsplit_once(':'));
-        let host = advertised.map_or("", |(host, _)| host);
-        let address = node.node().and_then(|view| view.address);
-        let is_same = |own: IpAddr| !own.is_loopback() && host.parse() == Ok(own);
-        [server, host].contains(&&*node.key().name) || address.is_some_and(is_same)
+        let address = self.server_addresses.get(server).map_or("", String::as_str);
+        servers::shares_machine(server, address, node)
+    }
+
+    /// The names of all servers.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = &String> {
+        self.voters.keys().chain(self.learners.keys())
+    }
+
+    /// A responding server with which `skiff cluster recover` can go on when the only voter is lost.
+    pub(crate) fn standby(&self) -> Option<&String> {
+        let up = self.learners.iter().find(|(_, is_up)| **is_up);
+        up.map(|(name, _)| name).filter(|_| self.voters.len() == 1)
     }
 }
 

@@ -21,7 +21,7 @@ use skiff_objects::{Parse as _, PersistentVolume};
 
 pub use self::precautions::{Lack, Precaution, missing};
 use crate::applications::{self, Application};
-use crate::observe::Context;
+use crate::observe::{Context, Observations};
 use crate::plan::{self, Limits, Plan, Scenario};
 use crate::text::{human, listed};
 
@@ -50,6 +50,9 @@ pub struct Loss {
     pub downtime: Downtime,
     /// The services that would be down, or the missing gateway.
     pub down: Vec<String>,
+    /// The server on which `skiff cluster recover` would end that downtime.
+    #[serde(default, rename = "recoverOn", skip_serializing_if = "Option::is_none")]
+    pub recover_on: Option<String>,
     /// What would be left of its data, if the machine never returned.
     pub data: Data,
 }
@@ -106,7 +109,12 @@ impl Loss {
             Downtime::UntilRepaired if self.machine.is_none() => {
                 "until you build a new cluster".to_owned()
             }
-            Downtime::UntilRepaired => format!("until it returns or is replaced: {down}"),
+            Downtime::UntilRepaired => match &self.recover_on {
+                Some(name) => {
+                    format!("until it returns, or `skiff cluster recover` on {name}: {down}")
+                }
+                None => format!("until it returns or is replaced: {down}"),
+            },
         };
         let data = match self.data {
             Data::None => "has none".to_owned(),
@@ -250,10 +258,8 @@ impl Subject<'_> {
 fn machines(context: Context<'_>) -> BTreeSet<String> {
     let observed = context.observed;
     let nodes = || context.viewer.state.list(Kind::Node, None);
-    let servers = observed
-        .voters
-        .keys()
-        .filter(|name| !nodes().any(|node| observed.shares_machine(name, node)));
+    let servers =
+        observed.servers().filter(|name| !nodes().any(|node| observed.shares_machine(name, node)));
     nodes().map(|node| node.key().name.to_string()).chain(servers.cloned()).collect()
 }
 
@@ -268,8 +274,16 @@ pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> 
         .take(MACHINES_MAX)
         .map(|name| {
             let scenario = Scenario { without_nodes: vec![name.clone()], ..Scenario::default() };
-            let has_gateway = !plan::remaining(context, &scenario).gateways.is_empty();
-            (name, plan::forecast(context, &fork, &scenario, limits.clone()), has_gateway)
+            let left = plan::remaining(context, &scenario);
+            let plan = plan::forecast(context, &fork, &scenario, limits.clone());
+            let standby = left.standby().filter(|_| !left.voters.values().any(|is_up| *is_up));
+            let recovered = standby.map(|standby| {
+                let voters = [(standby.clone(), true)].into();
+                let observed = &Observations { voters, ..context.observed.clone() };
+                let context = Context { observed, ..context };
+                (standby.clone(), plan::forecast(context, &fork, &scenario, limits.clone()))
+            });
+            (name, plan, !left.gateways.is_empty(), recovered)
         })
         .collect();
     let points = points::in_namespace(state, "");
@@ -281,9 +295,16 @@ pub fn assess(context: Context<'_>, only: Option<&str>, limits: &Limits<'_>) -> 
             machine: machine.cloned(),
             downtime,
             down,
+            recover_on: None,
         };
-        let each = forecasts.iter().map(|(name, plan, has_gateway)| {
-            loss(Some(name), subject.downtime(plan, *has_gateway))
+        let each = forecasts.iter().map(|(name, plan, has_gateway, recovered)| {
+            let mut loss = loss(Some(name), subject.downtime(plan, *has_gateway));
+            let helps = |(_, after): &&(String, Plan)| {
+                loss.downtime == Downtime::UntilRepaired
+                    && subject.downtime(after, *has_gateway).0 < Downtime::Unknown
+            };
+            loss.recover_on = recovered.as_ref().filter(helps).map(|(standby, _)| standby.clone());
+            loss
         });
         risks.losses.extend(each);
         risks.losses.push(loss(None, (Downtime::UntilRepaired, Vec::new())));

@@ -23,6 +23,7 @@ pub mod refused;
 pub mod release;
 pub mod replicated;
 pub(crate) mod runtime_class;
+pub mod servers;
 pub mod service_account;
 pub mod token_volume;
 pub mod volume;

@@ -4,6 +4,7 @@
 //! - `report`: reads a stopped member's data.
 //! - `decide`: finds the most up-to-date survivor and what would be lost (pure).
 //! - `explanation`: explains that verdict to the operator.
+//! - `takeover`: what going on without the one other voter means for its machine's volumes (pure).
 //! - `rebuild`: makes a survivor the only voter.
 //! - `restore`: writes a backup into an empty directory.
 //! - `credentials`: revokes the join tokens of a restored state.
@@ -32,6 +33,7 @@ mod list;
 mod rebuild;
 mod report;
 mod restore;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -57,6 +59,12 @@ pub enum RecoveryError {
         /// The data directory.
         dir: PathBuf,
     },
+    /// A voter that the recovery would leave behind is running.
+    #[error(
+        "server {} still answers at {}, and two clusters would control the same nodes; stop it, or switch its machine off",
+        .0.name, .0.address
+    )]
+    Answers(crate::cluster::members::Member),
     /// The directory to restore into is not empty.
     #[error("{} is not empty; restore into a new directory, or move its contents away", dir.display())]
     NotEmpty {

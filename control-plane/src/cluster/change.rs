@@ -15,7 +15,7 @@ use crate::cluster::members::{Members, Role, agreement, removal, role};
 use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 
-/// Number of attempts, and the delay between them, when asking a new leader to remove the old one. The new leader
+/// Number of attempts, and the delay between them, when asking a new leader to remove or demote the old one. The new leader
 /// accepts requests only after its first entry is committed.
 const REMOVE_ATTEMPTS: usize = 20;
 const REMOVE_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -34,10 +34,13 @@ struct NamedServer {
     force: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct TransferRequest {
     #[serde(default)]
     to: Option<String>,
+    /// From the former only voter to its successor: the vote to take away.
+    #[serde(default)]
+    demote: Option<u64>,
 }
 
 /// Response body: the server that was changed.
@@ -57,9 +60,13 @@ pub(super) async fn remove(
     let (list, status) = cluster.view().await?;
     let changed = target.find(&list.members, &status)?;
     let id = changed.id;
+    let status = if id == status.member { cluster.share_vote(status, None).await? } else { status };
     removal::check(&list.members, &status, id, target.force).map_err(refuse)?;
     if role(&status, id) == Some(Role::Leader) {
-        return Ok(ok(&cluster.remove_myself(id, target.force).await?));
+        let moved = cluster.store().transfer_leadership(None).await;
+        let leader = moved.map_err(transfer_error_status)?;
+        let myself = NamedServer { name: None, id: Some(id), force: target.force };
+        return Ok(ok(&cluster.ask_successor(leader, protocol::CLUSTER_REMOVE, &myself).await?));
     }
     if role(&status, id).is_some() {
         cluster.change_members(MemberChange::Remove(id)).await?;
@@ -78,9 +85,9 @@ pub(super) async fn promote(
     let _changing = cluster.0.changing.lock().await;
     let (list, status) = cluster.view().await?;
     let changed = target.find(&list.members, &status)?;
-    check_promotion(&status, &changed, target.force).map_err(refuse)?;
+    let change = promotion(&status, &changed, target.force).map_err(refuse)?;
     let Changed { id, name } = &changed;
-    cluster.change_members(MemberChange::Promote(*id)).await?;
+    cluster.change_members(change).await?;
     tracing::info!(member = id, name, "promoted a server to voter");
     Ok(ok(&changed))
 }
@@ -97,6 +104,8 @@ pub(super) async fn transfer(
         Some(name) => Some(find(&list.members, &status, &name)?),
         None => None,
     };
+    let was_only_voter = status.voters.len() == 1;
+    let status = cluster.share_vote(status, to).await?;
     check_transfer(&list.members, &status, to).map_err(refuse)?;
     let leader = match to {
         Some(id) if id == status.member => id,
@@ -106,21 +115,41 @@ pub(super) async fn transfer(
             moved.map_err(transfer_error_status)?
         }
     };
+    if was_only_voter && leader != status.member {
+        let rest = TransferRequest { to: Some(leader.to_string()), demote: Some(status.member) };
+        cluster.ask_successor(leader, protocol::CLUSTER_TRANSFER, &rest).await?;
+    }
+    if let Some(id) = request.demote.filter(|id| status.voters.contains(id)) {
+        cluster.change_members(MemberChange::Demote(id)).await?;
+    }
     Ok(ok(&Changed { id: leader, name: name_of(&list.members, leader) }))
 }
 
 impl Cluster {
-    /// Transfers leadership and asks the new leader to remove this server.
-    async fn remove_myself(&self, id: u64, force: bool) -> Result<Changed, Status> {
-        let moved = self.store().transfer_leadership(None).await;
-        let leader = moved.map_err(transfer_error_status)?;
+    /// If this server is the only voter, lets its standby vote too, so that the leadership can go to `to`, or to any
+    /// server. If the caller gets no further, the reconcile loop takes one of the votes away again.
+    async fn share_vote(&self, status: RaftStatus, to: Option<u64>) -> Result<RaftStatus, Status> {
+        let standby = agreement::standby(&status).filter(|id| to.is_none_or(|to| to == *id));
+        let Some(id) = standby else {
+            return Ok(status);
+        };
+        self.change_members(MemberChange::Promote(id)).await?;
+        Ok(self.store().status())
+    }
+
+    /// Asks the server to which this one has just handed the leadership for a change.
+    async fn ask_successor(
+        &self,
+        leader: u64,
+        path: &str,
+        body: &(impl Serialize + Sync),
+    ) -> Result<Changed, Status> {
         let members = self.members();
-        let target = NamedServer { name: None, id: Some(id), force };
         let leader = members.get(&leader).ok_or_else(|| not_leader(None))?;
-        let request = self.server_request(&leader.address, protocol::CLUSTER_REMOVE);
+        let request = self.server_request(&leader.address, path);
         let mut attempts = 1;
         loop {
-            match request.post(&target).await {
+            match request.post(body).await {
                 Err(err) if err.is_transient() && attempts < REMOVE_ATTEMPTS => attempts += 1,
                 asked => return asked.map_err(request_error_status),
             }
@@ -202,8 +231,8 @@ fn name_of(members: &Members, id: u64) -> String {
     member.map_or_else(|| id.to_string(), |member| member.name.clone())
 }
 
-/// Checks whether a server may be promoted to voter now.
-fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result<(), String> {
+/// The change that makes a server a voter now, if it may be one.
+fn promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result<MemberChange, String> {
     let name = &server.name;
     match role(status, server.id) {
         Some(Role::Leader | Role::Voter) => return Err(format!("{name} is already a voter")),
@@ -214,13 +243,21 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
     }
     let follower = status.followers.iter().find(|follower| follower.member == server.id);
     let ready = follower.is_some_and(|follower| agreement::is_caught_up(status, follower));
-    if ready || force {
-        return Ok(());
+    if !ready && !force {
+        return Err(format!(
+            "{name} has not caught up yet, so promoting it could delay writes; wait for that, or use --force"
+        ));
     }
-    Err(format!(
-        "{name} has not caught up yet, so promoting it could delay writes; it is promoted automatically \
-             once it has caught up, or immediately with --force"
-    ))
+    if status.voters.len() > 1 {
+        return Ok(MemberChange::Promote(server.id));
+    }
+    let other = agreement::ready_learners(status).find(|id| *id != server.id).ok_or_else(|| {
+        format!(
+            "{name} would be the second voter, and the loss of either would then stop the cluster; both vote once a \
+             third server has caught up. To move the only vote, run `skiff cluster transfer --to {name}`"
+        )
+    })?;
+    Ok(MemberChange::PromoteBoth(server.id, other))
 }
 
 /// Checks whether leadership can be transferred to `to`, or to any other voter if that is `None`.
@@ -254,11 +291,13 @@ mod tests {
     #[test]
     fn promotion_and_leadership_preconditions_are_checked() {
         let (all, status) = (members([1, 2, 3]), group(&[1, 2], &[3, 4], &[4]));
-        let promotion = |id: u64, force| {
-            let name = name_of(&all, id);
-            check_promotion(&status, &Changed { id, name }, force).err()
-        };
+        let server = |id: u64| Changed { id, name: name_of(&all, id) };
+        let second = promotion(&group(&[1], &[2], &[]), &server(2), true).err();
+        let both = promotion(&group(&[1], &[2, 3], &[]), &server(3), false);
+        assert_eq!(both, Ok(MemberChange::PromoteBoth(3, 2)));
+        let promotion = |id: u64, force| promotion(&status, &server(id), force).err();
         let cases = [
+            ("it would be the second voter", second, Some("transfer --to b")),
             ("it follows", promotion(3, false), None),
             ("it is silent", promotion(4, false), Some("not caught up")),
             ("it is silent, by force", promotion(4, true), None),

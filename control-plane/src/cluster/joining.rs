@@ -18,7 +18,7 @@ use crate::cluster::request::{ServerRequest, ServerRequestError};
 use crate::identity::pki::{self, Pki, PkiError};
 use crate::identity::token::Token;
 
-pub(crate) use restart::check_restart;
+pub(crate) use restart::{check_restart, has_ca};
 
 /// How long to keep retrying unreachable servers.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

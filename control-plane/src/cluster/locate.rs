@@ -3,6 +3,7 @@
 //!
 //! Only a server's statement about itself is believed, and it only changes where this server dials. A server that still
 //! answers at its old address has not moved, but was copied. Membership and the replicated list are never changed here.
+//! The same exchange tells the only voter that it was [`replaced`](super::replaced).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,13 +20,14 @@ use serde::{Deserialize, Serialize};
 use skiff_api::{Status, protocol};
 use skiff_util::Chain;
 use skiff_util::ticks::next_tick;
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::members::admission::{MEMBERS_MAX, check_address};
-use super::members::{Member, roster::Roster};
+use super::members::{List, Member, roster::Roster};
 use super::request::{ServerRequest, ServerRequestError};
-use super::{Cluster, joining::JoinOptions, refuse};
+use super::{Cluster, joining::JoinOptions, refuse, replaced};
 use crate::http::failure::{ErrorResponse, read};
 use crate::http::response::ok;
 
@@ -64,8 +66,7 @@ pub(crate) async fn check_move(
         token: None,
     };
     // A server learns nothing from its own location.
-    let question =
-        Location { member: old.clone(), founders: founders.to_vec(), others: Vec::new() };
+    let question = Location::of(old, founders);
     let answer = timeout(OLD_ADDRESS_TIMEOUT, request.post(&question)).await;
     match answer {
         Ok(Ok(Location { member, .. })) if member.id == old.id && member.address == old.address => {
@@ -77,13 +78,27 @@ pub(crate) async fn check_move(
 
 /// The request and the response of an exchange.
 #[derive(Debug, Serialize, Deserialize)]
-struct Location {
+pub(crate) struct Location {
     /// The sender, with its current address.
-    member: Member,
+    pub(super) member: Member,
     /// Distinguishes a restored cluster from the original, which has the same CA.
     founders: Vec<u64>,
     /// The addresses at which the sender dials the other servers.
     others: Vec<String>,
+    /// In a response: the index up to which the sender's log is committed.
+    #[serde(default)]
+    pub(super) commit: u64,
+    /// In a response: the cluster has gone on without the server that has asked.
+    #[serde(default)]
+    pub(super) dismisses: bool,
+}
+
+impl Location {
+    /// What a server can say before it has opened its store.
+    pub(crate) fn of(member: &Member, founders: &[u64]) -> Self {
+        let (member, founders) = (member.clone(), founders.to_vec());
+        Self { member, founders, others: Vec::new(), commit: 0, dismisses: false }
+    }
 }
 
 /// Both sides of the exchange. Cheap to clone.
@@ -95,6 +110,8 @@ pub(crate) struct Locator {
     pub(crate) me: Member,
     /// The `--join` addresses, as `HOST:PORT`.
     given: Vec<String>,
+    /// Gets the name of the server that has replaced this one.
+    pub(crate) successor: watch::Sender<Option<String>>,
 }
 
 impl Locator {
@@ -104,6 +121,7 @@ impl Locator {
             roster: roster.clone(),
             me: me.clone(),
             given: join.addresses(),
+            successor: watch::Sender::new(None),
         }
     }
 
@@ -154,6 +172,12 @@ impl Locator {
         let path = protocol::SERVER_LOCATE;
         let request = self.cluster.server_request(address, path);
         match timeout(EXCHANGE_TIMEOUT, request.post(own)).await.ok()? {
+            Ok(Location { dismisses: true, member, .. })
+                if self.cluster.store().status().voters == [self.me.id] =>
+            {
+                self.successor.send_replace(Some(member.name));
+                None
+            }
             Ok(found) => self.learn(&found).await.is_ok().then_some(found),
             Err(ServerRequestError::Refused(why)) if why.code == StatusCode::CONFLICT.as_u16() => {
                 tracing::warn!(address, %why, "a server has refused this server's address");
@@ -170,9 +194,8 @@ impl Locator {
         let members = self.roster.members();
         let others = members.values().filter(|member| member.id != self.me.id);
         Location {
-            member: self.me.clone(),
-            founders: self.cluster.founders().to_vec(),
             others: others.map(|member| member.address.clone()).collect(),
+            ..Location::of(&self.me, self.cluster.founders())
         }
     }
 
@@ -197,6 +220,10 @@ impl Locator {
 }
 
 async fn respond(Shared(locator): Shared<Locator>, body: Bytes) -> Result<Response, ErrorResponse> {
-    locator.learn(&read(&body)?).await?;
-    Ok(ok(&locator.own_location()))
+    let asker: Location = read(&body)?;
+    locator.learn(&asker).await?;
+    let store = locator.cluster.store();
+    let (list, status) = (List::read(&store.state()), store.status());
+    let dismisses = replaced::dismisses(&list, &status, asker.member.id);
+    Ok(ok(&Location { commit: status.commit, dismisses, ..locator.own_location() }))
 }

@@ -22,7 +22,7 @@ pub enum Role {
     Leader,
     /// Votes in elections and counts toward the quorum.
     Voter,
-    /// Replicates the log but does not vote yet.
+    /// Replicates the log but does not vote: it is joining, or is the standby of the only voter.
     Learner,
 }
 

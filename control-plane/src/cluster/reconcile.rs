@@ -1,16 +1,16 @@
-//! Leader loop for Raft membership: promotes learners that have caught up, and cleans up after interrupted joins and
-//! removals.
+//! Leader loop for Raft membership: gives and takes votes, cleans up after interrupted joins and removals, and records
+//! the node of the only voter.
 
 use std::time::Duration;
 
-use skiff_store::MemberChange;
+use skiff_engine::policy::servers;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::Cluster;
+use super::{Cluster, upgrade};
 use crate::cluster::members::agreement::{ConditionTimers, MembershipChange, next_step};
 use crate::cluster::members::of;
-use crate::util::ticker;
+use crate::util::{stamper, ticker};
 
 /// Interval between membership checks. It is short compared with the delays before a promotion or cleanup, which are a
 /// second or more.
@@ -33,12 +33,20 @@ async fn reconcile_forever(cluster: &Cluster) {
             continue;
         };
         let store = cluster.store();
-        let (members, status) = (of(&store.state()), store.status());
-        if let Some(step) = next_step(&members, &status, &mut timers, begun.elapsed()) {
-            // A failed step is retried by the next pass.
-            if let Err(why) = cluster.apply_step(step).await {
-                tracing::warn!(?step, why, "membership change failed; will retry");
-            }
+        let (state, status) = (store.state(), store.status());
+        let (members, is_upgrading) = (of(&state), upgrade::pending(&state).is_some());
+        let voter = members.get(&status.member).filter(|_| status.voters.len() == 1);
+        let node = voter.and_then(|voter| servers::node_of(&state, &voter.name, &voter.address));
+        if let Some(write) = servers::set_voter_node(&state, node, &mut stamper())
+            && let Err(why) = cluster.propose(vec![write]).await
+        {
+            tracing::debug!(%why, "cannot record the node of the only voter; will retry");
+        }
+        let step = next_step(&members, &status, is_upgrading, &mut timers, begun.elapsed());
+        if let Some(step) = step
+            && let Err(why) = cluster.apply_step(step).await
+        {
+            tracing::warn!(?step, why, "membership change failed; will retry");
         }
     }
 }
@@ -46,8 +54,12 @@ async fn reconcile_forever(cluster: &Cluster) {
 impl Cluster {
     async fn apply_step(&self, step: MembershipChange) -> Result<(), String> {
         let change = match step {
-            MembershipChange::Promote(id) => MemberChange::Promote(id),
-            MembershipChange::RemoveLearner(id) => MemberChange::Remove(id),
+            MembershipChange::Group(change) => change,
+            MembershipChange::Transfer(id) => {
+                let _paused = self.write_pause().begin().await;
+                let moved = self.store().transfer_leadership(Some(id)).await;
+                return moved.map(drop).map_err(|err| err.to_string());
+            }
             MembershipChange::DropEntry(id) => {
                 tracing::info!(
                     member = id,

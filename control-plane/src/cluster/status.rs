@@ -76,6 +76,9 @@ struct MemberView {
     matched: Option<u64>,
     lag: Option<u64>,
     in_snapshot: Option<bool>,
+    /// Whether the member has caught up, and does not vote until there is a third server.
+    #[serde(default)]
+    standby: bool,
     /// Whether the member's disk is full. Each server knows this only about itself.
     #[serde(default)]
     disk_full: Option<bool>,
@@ -209,6 +212,7 @@ fn follower(status: &RaftStatus, id: u64, leads: bool) -> MemberView {
         matched: follower.map(|follower| follower.matched).or(own.then_some(status.last_index)),
         lag: follower.map(|follower| agreement::lag(status, follower)).or(own.then_some(0)),
         in_snapshot: follower.map(|follower| follower.in_snapshot).or(own.then_some(false)),
+        standby: agreement::standby(status) == Some(id),
         disk_full: (id == status.member).then_some(status.disk_full),
         version: None,
         build: None,

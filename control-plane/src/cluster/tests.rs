@@ -2,6 +2,7 @@
 
 mod ca_rotation;
 mod restarts;
+mod standby;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -470,32 +471,10 @@ async fn the_leadership_moves_and_the_leader_can_be_removed() {
     assert_eq!(gone.unwrap(), json!({"id": 2, "name": "b"}));
     until(|| a.store().is_leader() || c.store().is_leader()).await;
     for running in [&a, &c] {
-        until(|| running.store().status().voters.len() == 2).await;
+        until(|| running.store().status().voters == [1]).await;
         until(|| of(&running.store().state()).keys().copied().collect::<Vec<_>>() == [1, 3]).await;
     }
     for running in [a, b, c] {
         running.server.stop().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_hands_over_when_it_stops_and_comes_back_at_another_address() {
-    let [a, b, c] = three().await;
-    let Running { server, dir } = a;
-    let before = server.address.to_string();
-    let term = b.store().status().term;
-    server.stop().await;
-    until(|| b.store().is_leader() || c.store().is_leader()).await;
-    // Exactly one election took place: the leader handed over before it stopped.
-    assert_eq!(b.store().status().term.max(c.store().status().term), term + 1);
-    let server = Server::start(config(dir.path(), "a")).await.unwrap();
-    assert_ne!(server.address.to_string(), before);
-    let address = server.address.to_string();
-    for running in [&b, &c] {
-        until(|| of(&running.store().state())[&1].address == address).await;
-    }
-    until(|| of(&server.store().state())[&1].address == address).await;
-    for server in [server, b.server, c.server] {
-        server.stop().await;
     }
 }

@@ -73,6 +73,7 @@ impl Scanner {
             |id| members.get(id).map_or_else(|| id.to_string(), |member| member.name.clone());
         let observed = Observations {
             voters: raft.voters.iter().map(|id| (name_of(id), is_active(&raft, *id))).collect(),
+            learners: raft.learners.iter().map(|id| (name_of(id), is_active(&raft, *id))).collect(),
             server_addresses: members
                 .values()
                 .map(|member| (member.name.clone(), member.address.clone()))

@@ -34,6 +34,12 @@ pub enum ServerError {
     /// The data directory is a copy of a running server's.
     #[error(transparent)]
     Copied(#[from] crate::cluster::locate::StillRuns),
+    /// The server is the only voter, and its standby has newer data.
+    #[error(transparent)]
+    Superseded(#[from] crate::cluster::replaced::Superseded),
+    /// The log cannot be read.
+    #[error("cannot open the store")]
+    Log(#[from] skiff_store::replay::ReplayError),
     /// Another server of the cluster is too old for this one.
     #[error(transparent)]
     TooOld(#[from] skiff_upgrade::compatibility::TooOld),

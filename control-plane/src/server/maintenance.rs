@@ -339,7 +339,9 @@ impl Maintenance {
     fn log_stage(&self, memory: &mut MaintenanceState, state: &State, status: &RaftStatus) {
         let listed = crate::cluster::members::of(state);
         let found = stage(&listed, status, self.me.id);
-        if found == memory.stage {
+        // A standby falls behind for a moment with every burst of writes.
+        let has_slipped = (memory.stage, found) == (Some(Stage::CaughtUp), Some(Stage::Receiving));
+        if found == memory.stage || has_slipped {
             return;
         }
         let member = self.me.id;
@@ -347,7 +349,7 @@ impl Maintenance {
             Some(Stage::Receiving) => tracing::info!(member, "receiving the cluster's state"),
             Some(Stage::CaughtUp) => tracing::info!(
                 member,
-                "caught up; waiting for the leader to promote this server to voter"
+                "caught up; this server votes once the cluster has three servers"
             ),
             // Log only a promotion, not that the server was already a voter at startup.
             Some(Stage::Voter) if memory.stage.is_some() => {

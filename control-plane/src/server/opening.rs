@@ -11,7 +11,7 @@ use skiff_engine::policy::network::Settings;
 use skiff_store::journal::Journal;
 use skiff_store::open::{self, Stopped};
 use skiff_store::watch::WatchHub;
-use skiff_store::{OpenError, StateUpdate, Store, StoreConfig, private};
+use skiff_store::{OpenError, StateUpdate, Store, StoreConfig, private, replay};
 use tokio::net::TcpListener;
 
 use super::{ServerConfig, ServerError};
@@ -20,7 +20,7 @@ use crate::cluster::members::Member;
 use crate::cluster::members::record::Record;
 use crate::cluster::members::roster::Roster;
 use crate::cluster::peers::Peers;
-use crate::cluster::{bootstrap, joining};
+use crate::cluster::{bootstrap, joining, locate, replaced, versions};
 use crate::identity::pki::{Pki, ServerNames};
 
 /// File that identifies an agent's data directory.
@@ -66,6 +66,28 @@ pub(super) async fn read_files(
     Ok((Arc::new(pki), store?))
 }
 
+/// Asks the other servers whether this one may start: it must be no copy, and not too new for them. If it is the only
+/// voter, its standby must not have gone on without it.
+pub(super) async fn ask_others(
+    dir: &Path,
+    tls: &Arc<rustls::ClientConfig>,
+    (record, me, former): (&Record, &Member, Option<Member>),
+    (_, stopped): &mut Unopened,
+) -> Result<(), ServerError> {
+    locate::check_move(tls, &record.founders, former.as_ref(), me).await?;
+    versions::check_servers(tls, &record.members(), record.id).await?;
+    if record.members.len() < 2 {
+        return Ok(());
+    }
+    let view = stopped.log.view();
+    let group = replay::membership(me.id, &stopped.at.mark, &view)?;
+    let is_standby =
+        |member: &&Member| group.voters == [me.id] && group.learners.contains(&member.id);
+    let standbys: Vec<_> = record.members.iter().filter(is_standby).collect();
+    let own = locate::Location::of(me, &record.founders);
+    Ok(replaced::ask(dir, tls, &own, &standbys, view.last()).await?)
+}
+
 /// Starts the store, and passes every applied change to the watch hub and to this server's copy of the member list
 /// (`Roster`).
 pub(super) async fn open_store(
@@ -74,16 +96,18 @@ pub(super) async fn open_store(
     peers: &Peers,
 ) -> Result<(Store, WatchHub), ServerError> {
     config.outbound = Arc::new(peers.clone());
-    let roster = roster.clone();
+    let (roster, listener) = (roster.clone(), roster.clone());
     let opening = tokio::task::spawn_blocking(move || {
         let hub = WatchHub::new(Revision(0), HISTORY_BYTES);
         let publisher = hub.clone();
         let on_applied = Box::new(move |state: &State, news: StateUpdate<'_>| {
-            roster.on_applied(state, news);
+            listener.on_applied(state, news);
             publisher.take(state, news);
         });
         let store = Store::resume(config, stopped, on_applied)?;
         hub.begin_at(store.state().revision());
+        // After a recovery, the member record still lists the lost servers, which must not be listened to.
+        roster.observe(&store.state());
         Ok::<_, OpenError>((store, hub))
     });
     Ok(opening.await.map_err(|_| ServerError::StoreThread)??)
@@ -133,6 +157,7 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
         .map_err(|source| ServerError::DataDir { path: path(), source })?
         .ok_or_else(|| ServerError::Locked { path: path() })?;
     recovery::refuse_unfinished(dir)?;
+    replaced::check_marker(dir)?;
     Ok(lock)
 }
 

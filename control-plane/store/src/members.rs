@@ -97,6 +97,14 @@ impl List {
         self.next_id.max(highest + 1)
     }
 
+    /// Whether a server was a member, and no longer is. That is final, because ids are never reused, so even an
+    /// outdated list is right about it.
+    #[must_use]
+    pub fn has_left(&self, id: u64, status: &RaftStatus) -> bool {
+        let is_in_group = status.voters.contains(&id) || status.learners.contains(&id);
+        id < self.next_id && !self.members.contains_key(&id) && !is_in_group
+    }
+
     /// The write that replaces the server list with `members`, conditional on the list's revision; `None` if nothing
     /// would change.
     #[must_use]

@@ -132,6 +132,10 @@ pub enum MemberChange {
     AddLearner(u64),
     /// Promotes a learner to voter.
     Promote(u64),
+    /// Promotes two learners at once, so that a group goes from one voter to three without ever needing both of two.
+    PromoteBoth(u64, u64),
+    /// Makes a voter other than the leader a learner.
+    Demote(u64),
     /// Removes a voter or learner.
     Remove(u64),
 }

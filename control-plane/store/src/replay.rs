@@ -4,8 +4,10 @@
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeV2, ConfState, Entry, EntryType};
 use raft::{Config, GetEntriesContext, RawNode, Storage as _};
+use skiff_api::Millis;
 use skiff_engine::Command;
 
+use crate::checkpoint::Mark;
 use crate::log::LogView;
 use crate::raft::unpack;
 use crate::snapshot::StateAt;
@@ -45,6 +47,36 @@ pub fn replay(member: u64, mut at: StateAt, view: &LogView) -> Result<StateAt, R
     }
     at.mark.revision = at.state.revision().0;
     Ok(at)
+}
+
+/// The membership after the last entry, without applying any command.
+///
+/// # Errors
+/// [`ReplayError`] if an entry cannot be read.
+pub fn membership(member: u64, from: &Mark, view: &LogView) -> Result<ConfState, ReplayError> {
+    let mut members = Members::new(member, view, from.index)?;
+    let (mut group, mut low) = (from.conf_state.clone(), from.index + 1);
+    while low <= view.last() {
+        let high = view.last() + 1;
+        for entry in view.entries(low, high, PORTION_BYTES, GetEntriesContext::empty(false))? {
+            if entry.get_entry_type() != EntryType::EntryNormal {
+                group = members.change(&entry);
+            }
+            low = entry.index + 1;
+        }
+    }
+    Ok(group)
+}
+
+/// When the log's last command was proposed; `None` if the log holds none.
+#[must_use]
+pub fn last_written(view: &LogView) -> Option<Millis> {
+    (view.base().index + 1..=view.last()).rev().find_map(|index| {
+        let entries = view.entries(index, index + 1, None, GetEntriesContext::empty(false)).ok()?;
+        let entry = entries.first().filter(|entry| entry.entry_type == EntryType::EntryNormal)?;
+        let command = unpack(&entry.data)?.into_iter().last()?;
+        Command::decode(command).ok().map(|command| command.at)
+    })
 }
 
 fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), ReplayError> {

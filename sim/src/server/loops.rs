@@ -13,6 +13,7 @@ use skiff_store::member::{Member, WriteTicket};
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::fencing::Fencing;
+use super::membership::MembershipLoop;
 use super::replication::ReplicationLoop;
 use crate::context::Context;
 use crate::mutation::Mutation;
@@ -40,6 +41,7 @@ pub(super) struct Loops {
     resync_at: Time,
     scheduling: Option<Scheduling>,
     pub(super) fencing: Fencing,
+    pub(super) membership: MembershipLoop,
     pub(super) replication: ReplicationLoop,
     health: Option<WriteTicket>,
     /// When node health checks start to count missed heartbeats, measured from when this server began listening for
@@ -83,6 +85,7 @@ impl Loops {
             resync_at: context.now,
             scheduling: None,
             fencing: Fencing::default(),
+            membership: MembershipLoop::default(),
             replication: ReplicationLoop::default(),
             health: None,
             since: since + leader::RECONNECT_GRACE,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use raft::eraftpb;
 use skiff_api::Revision;
+use skiff_control_plane::backup::recovery::{self, RecoveryError};
 use skiff_control_plane::nodes::PauseDetector;
 use skiff_engine::{Change, State};
 use skiff_store::{
@@ -41,6 +42,8 @@ const DROPPED_PER_MILLE: u64 = 5;
 /// and syncs.
 const TORN_PER_MILLE: u64 = 600;
 const TORN_AFTER: u64 = 6;
+/// How far a recovery advances the revision: beyond any that a run reaches.
+const REVISION_MARGIN: u64 = 1_000_000;
 /// Delay in milliseconds before a server that failed to start is started again.
 const OPEN_AGAIN_MILLIS: u64 = 500;
 
@@ -128,14 +131,11 @@ impl Server {
         let (hub, feed, outbox) =
             (WatchHub::new(Revision(0), HISTORY_BYTES), Feed::default(), Outbox::default());
         let config = StoreConfig {
-            founders: (1..=context.options.servers as u64).collect(),
-            disk: disk::of(&self.disk, context.options.mutation),
-            checkpoints: Box::new(self.checkpoints.clone()),
             checkpoint_bytes: CHECKPOINT_BYTES,
             outbound: Arc::new(outbox.clone()),
             on_fatal: Arc::new(|_| ()),
             elections: Some(ElectionSeed(context.rng.draw())),
-            ..StoreConfig::new(Path::new("/store"), self.id, StorageKey::simulated(1))
+            ..self.store(context)
         };
         let on_applied = listener(context, hub.clone(), feed.clone());
         let member = match Member::open(config, on_applied, instant(context.now)) {
@@ -167,6 +167,26 @@ impl Server {
             loops_timer: None,
         }));
         self.begin(context);
+    }
+
+    fn store(&self, context: &Context) -> StoreConfig {
+        StoreConfig {
+            founders: (1..=context.options.servers as u64).collect(),
+            disk: disk::of(&self.disk, context.options.mutation),
+            checkpoints: Box::new(self.checkpoints.clone()),
+            ..StoreConfig::new(Path::new("/store"), self.id, StorageKey::simulated(1))
+        }
+    }
+
+    /// Stops the server, and runs the real `skiff cluster recover` on its disk. Returns the recovered state.
+    pub(crate) fn recover(&mut self, context: &mut Context) -> Result<State, RecoveryError> {
+        self.crash(context);
+        self.disk.crash();
+        self.limit_disk(None);
+        let found = recovery::examine(&mut self.store(context), "")?;
+        recovery::rebuild(&mut self.store(context), found, REVISION_MARGIN)?;
+        let recovered = skiff_store::open::read(&mut self.store(context));
+        Ok(recovered.map_err(RecoveryError::Store)?.at.state)
     }
 
     fn begin(&mut self, context: &mut Context) {

@@ -11,6 +11,12 @@ use skiff_objects::AnyObject as _;
 #[derive(Debug, Default)]
 pub struct Objects(BTreeMap<Key, Object>);
 
+impl FromIterator<Object> for Objects {
+    fn from_iter<I: IntoIterator<Item = Object>>(objects: I) -> Self {
+        Self(objects.into_iter().map(|object| (object.key().clone(), object)).collect())
+    }
+}
+
 impl Objects {
     pub(crate) fn apply(&mut self, change: &Change) {
         match &change.now {

@@ -21,6 +21,10 @@ use crate::workload::volume::{ORDERS, claim};
 
 /// Bytes in the API for each simulated byte.
 const SCALE: u64 = (1 << 20) / SECTOR_BYTES as u64;
+/// A recovery makes the wall clock's milliseconds the epoch, which does not fit into a simulated sector. The volume sees
+/// it less this time, which precedes every simulated clock by more than the epochs that a run counts up to.
+const EPOCH_OFFSET: u64 = 1_767_225_400_000;
+pub(super) const EPOCHS_MAX: u64 = 100_000;
 /// The interval at which the volume and the rest of the cluster see each other's changes.
 const STEP: Duration = Duration::from_millis(20);
 /// Steps per thousand that start a fault of the volume: in general, and during a resync.
@@ -37,6 +41,8 @@ pub(crate) struct ClusterVolume {
     image: String,
     record: Option<Record>,
     revision: Revision,
+    /// The version of the newest committed placement.
+    version: u64,
     /// The server that last polled each node, and the node's answer.
     polls: BTreeMap<usize, (Peer, Option<Report>)>,
 }
@@ -44,10 +50,16 @@ pub(crate) struct ClusterVolume {
 fn scaled_down(placement: &Placement) -> Placement {
     let mut placement = placement.clone();
     placement.size_bytes /= SCALE;
+    if placement.epoch > EPOCH_OFFSET {
+        placement.epoch -= EPOCH_OFFSET;
+    }
     placement
 }
 
 fn scaled_up(mut report: Report) -> Report {
+    if let Some(placement) = report.placement.as_mut().filter(|known| known.epoch > EPOCHS_MAX) {
+        placement.epoch += EPOCH_OFFSET;
+    }
     let size = report.placement.iter_mut().map(|placement| &mut placement.size_bytes);
     let verified = report.links.values_mut().flat_map(|link| &mut link.verified_bytes);
     for bytes in size.chain(verified).chain([&mut report.reserved_bytes]) {
@@ -66,12 +78,13 @@ impl ClusterVolume {
             image: String::new(),
             record: None,
             revision: Revision::default(),
+            version: 0,
             polls: BTreeMap::new(),
         }
     }
 
     /// Runs the volume up to now, and shows it the placements that were committed meanwhile.
-    fn catch_up(&mut self, context: &mut Context) {
+    pub(super) fn catch_up(&mut self, context: &mut Context) {
         self.volume.run_until(context.now.since(Time::default()));
         let log = &context.checker.log;
         let changes =
@@ -85,7 +98,11 @@ impl ClusterVolume {
                 context
                     .trace
                     .line(context.now, format_args!("volume {summary}: {placement:?} {problem}"));
-                self.volume.commit(&scaled_down(placement));
+                // A recovered server may repeat a placement that the nodes have long left behind.
+                if placement.version >= self.version {
+                    self.version = placement.version;
+                    self.volume.commit(&scaled_down(placement));
+                }
             }
         }
         if let Some((sentence, details)) = self.volume.violation() {
@@ -153,11 +170,12 @@ impl ClusterVolume {
                 self.answer(context, node, *server);
             }
         }
-        // The volume rightly waits for its only in-sync copy, so that node cannot stay down.
+        // The volume rightly waits for its only in-sync copy, so that node cannot stay down. A recovered one waits for all.
+        let is_recovered = self.record.as_ref().is_some_and(|record| record.is_unconfirmed);
         let is_off = |node| agents.get(node).is_some_and(|agent: &Agent| !agent.is_on);
         if context.calm
-            && self.volume.intact().all(is_off)
-            && let Some(node) = self.volume.intact().next()
+            && (is_recovered || self.volume.intact().all(is_off))
+            && let Some(node) = self.volume.intact().find(|node| is_off(*node))
         {
             context.after(Duration::ZERO, Event::StartAgent(node));
         }
@@ -186,6 +204,14 @@ impl ClusterVolume {
         let primary = (0..context.options.nodes)
             .find(|node| agent::name(*node) == record.placement.primary)?;
         faults::outage(primary, &context.options, &mut context.rng)
+    }
+
+    /// Whether the pod rightly waits: no in-sync image is left, or a recovered record waits for one that is gone.
+    pub(super) fn awaits_administrator(&self) -> bool {
+        let recovered = self.record.as_ref().filter(|record| record.is_unconfirmed);
+        let lacks_image =
+            |record: &Record| self.volume.intact().count() < record.placement.in_sync().count();
+        self.volume.is_destroyed() || recovered.is_some_and(lacks_image)
     }
 
     pub(super) fn why_not_healed(&self, context: &Context) -> Option<String> {

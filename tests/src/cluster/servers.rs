@@ -40,13 +40,13 @@ impl Cluster {
         Self::start("server", data, folder, &flags, ServerEnvironment::Here)
     }
 
-    /// Starts `count` voting servers and no nodes.
+    /// Starts `count` servers and no nodes.
     #[must_use]
     pub fn servers(count: usize) -> Self {
         Self::founded_on(ServerEnvironment::Here, count)
     }
 
-    /// Starts one voting server on each host.
+    /// Starts one server on each host.
     #[must_use]
     pub fn servers_on(hosts: Hosts) -> Self {
         let count = hosts.count();
@@ -86,7 +86,7 @@ impl Cluster {
         for _ in 1..count {
             cluster.join_server();
         }
-        cluster.wait_for_voters(count);
+        cluster.wait_for_servers(count);
         cluster
     }
 
@@ -291,20 +291,27 @@ impl Cluster {
         });
     }
 
-    /// Waits until a running server reports exactly `count` voters.
-    pub fn wait_for_voters(&self, count: usize) {
-        wait::until(&format!("{count} servers are voters"), UP_MAX, || {
-            let status = self.status()?;
-            let voters = members(&status)
-                .filter(|member| member["role"] == "leader" || member["role"] == "voter")
-                .count();
-            // Also wait for the joint consensus phase to end, because the old quorum still applies during it.
-            if voters == count && status["changing"] == false {
-                Ok(())
-            } else {
-                Err(status.to_string())
-            }
+    /// Waits until a running server reports exactly `count` servers with their final roles.
+    pub fn wait_for_servers(&self, count: usize) {
+        wait::until(&format!("{count} servers have their roles"), UP_MAX, || {
+            self.has_servers(count)
         });
+    }
+
+    /// Whether the cluster has `count` voters, or for a count of two, a voter and its standby.
+    pub(crate) fn has_servers(&self, count: usize) -> Result<(), String> {
+        let status = self.status()?;
+        let voters = members(&status)
+            .filter(|member| member["role"] == "leader" || member["role"] == "voter")
+            .count();
+        let standbys = members(&status).filter(|member| member["standby"] == true).count();
+        let expected = if count == 2 { (1, 1) } else { (count, 0) };
+        // Also wait for the joint consensus phase to end, because the old quorum still applies during it.
+        if (voters, standbys) == expected && status["changing"] == false {
+            Ok(())
+        } else {
+            Err(status.to_string())
+        }
     }
 
     /// Waits until the local state of every remaining server contains all acknowledged writes intact, and all states

@@ -439,8 +439,7 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
     };
     let own = "ServiceWithoutEndpoints/own";
     assert_eq!(report(as_dev("status -o json")), (2, own.to_owned()));
-    let all =
-        (2, format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls QuorumAtRisk/"));
+    let all = (2, format!("{own} ServiceWithoutEndpoints/hidden CertificateExpiring/tls"));
     for server in [0, 1] {
         wait::until("each server gives the leader's findings", LIMIT, || {
             let found = report(cluster.skiff_at(server, "status -o json"));
@@ -454,10 +453,10 @@ fn status_shows_only_what_a_user_may_read_and_is_honest_about_outages() {
     assert!(as_dev("status --risks").refused().contains("administrators"));
     assert!(cluster.skiff("status --risks").ok().contains("skiff alert add"));
 
-    cluster.process(1).kill();
-    let only_first = format!("status -o json --server https://{}", cluster.address);
-    assert_eq!(report(cluster.skiff(&only_first)), (2, "NoLeader/".to_owned()));
     cluster.process(0).kill();
+    let only_second = format!("status -o json --server https://{}", cluster.address_of(1));
+    assert_eq!(report(cluster.skiff(&only_second)), (2, "NoLeader/".to_owned()));
+    cluster.process(1).kill();
     assert_eq!(report(cluster.skiff("status -o json")), (1, "ApiUnreachable/".to_owned()));
 }
 

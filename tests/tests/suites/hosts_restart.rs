@@ -89,6 +89,8 @@ fn requests_through_followers_survive_the_leaders_restart() {
 }
 
 mod full {
+    mod two_machines;
+
     use super::*;
 
     #[test]

@@ -43,7 +43,7 @@ fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
 
     cluster.start_server_again(SURVIVOR);
     cluster.wait_for_server(SURVIVOR);
-    cluster.wait_for_voters(1);
+    cluster.wait_for_servers(1);
     let api = cluster.api();
     let kept = writers::check(&api.get(CONFIG_MAPS), &acknowledged);
     kept.unwrap_or_else(|why| panic!("after the recovery: {why}"));
@@ -59,7 +59,7 @@ fn one_server_that_is_left_goes_on_with_everything_and_others_join_it() {
     assert_eq!(same["status"]["containerStatuses"][0]["restartCount"], 0);
 
     let joined = cluster.join_server();
-    cluster.wait_for_voters(2);
+    cluster.wait_for_servers(2);
     let map = given::config_map("joined", "key", "value");
     cluster.api_of(joined).create(CONFIG_MAPS, &map);
     cluster.wait_until_all_agree(&acknowledged);

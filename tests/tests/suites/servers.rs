@@ -125,10 +125,10 @@ fn a_server_that_lost_its_disk_is_replaced() {
         .expect("it is still listed");
 
     cluster.skiff_at(0, &format!("cluster remove {name}")).ok();
-    cluster.wait_for_voters(2);
+    cluster.wait_for_servers(2);
     cluster.start_server_again(victim);
     cluster.wait_for_server(victim);
-    cluster.wait_for_voters(3);
+    cluster.wait_for_servers(3);
     cluster.wait_until_all_agree(&writers.stop());
 }
 
@@ -195,7 +195,7 @@ fn removals_that_would_lose_the_quorum_are_refused_with_a_message() {
     let words = cluster.skiff_at(leader, &format!("cluster remove {}", name_of(alive))).refused();
     assert!(words.contains("all writes would fail"), "{words}");
     cluster.skiff_at(leader, &format!("cluster remove {}", name_of(dead))).ok();
-    cluster.wait_for_voters(2);
+    cluster.wait_for_servers(2);
 }
 
 mod full {

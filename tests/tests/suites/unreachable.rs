@@ -185,7 +185,7 @@ mod full {
         let mut cluster = Cluster::server_on(Hosts::new(NODES));
         cluster.join_server();
         cluster.join_server();
-        cluster.wait_for_voters(NODES);
+        cluster.wait_for_servers(NODES);
         let mut world = World::without_nodes(cluster, NODES);
         (0..NODES).for_each(|node| world.start_agent(node, &[]));
         world.cluster.wait_for_nodes(NODES);

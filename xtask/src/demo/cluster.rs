@@ -48,7 +48,7 @@ impl Cluster {
             cluster.start_server(number)?;
             cluster.until("the API is up", &["get", "namespaces"], |_| true)?;
         }
-        if servers > 1 {
+        if servers > 2 {
             cluster.until("all servers are voters", &["cluster", "status"], |status| {
                 let roles = status.column("ROLE");
                 let votes = roles.iter().filter(|role| ["leader", "voter"].contains(role));

@@ -8,6 +8,7 @@ mod status;
 
 pub use add::is_local;
 pub use change::post;
+pub use status::standby;
 
 use crate::args::{ClusterCommand, Connection};
 use crate::client::connect;

@@ -15,7 +15,7 @@ pub enum ClusterCommand {
     Add(AddArgs),
     /// Remove a server from the cluster, unless that would lose quorum
     Remove(MemberArgs),
-    /// Make a joining server a voter now; this happens automatically once it has caught up
+    /// Make a joining server a voter now; with three or more servers, this happens once it has caught up
     Promote(MemberArgs),
     /// Transfer leadership to another server
     Transfer(TransferArgs),
@@ -25,7 +25,7 @@ pub enum ClusterCommand {
     Backup(BackupArgs),
     /// Create a new control plane from a backup
     Restore(super::RestoreArgs),
-    /// Recover from one surviving server after quorum is permanently lost
+    /// Go on with this server alone, after the only voter or the quorum is lost
     Recover(super::RecoverArgs),
 }
 

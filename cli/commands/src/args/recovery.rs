@@ -32,8 +32,8 @@ pub struct RestoreArgs {
 /// Arguments of `skiff cluster recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
-    /// Data directory of the stopped server to recover from; repeat to compare it with other surviving servers
-    #[arg(long, value_name = "DIR", required = true)]
+    /// Data directory of the stopped server to recover from; repeat to compare it with other surviving servers [default: that of the installed server, which is stopped and started]
+    #[arg(long, value_name = "DIR")]
     pub data_dir: Vec<PathBuf>,
     /// Storage key of the first data directory, if the key is kept outside it
     #[arg(long, value_name = "FILE", env = "SKIFF_STORAGE_KEY_FILE")]
@@ -44,7 +44,7 @@ pub struct RecoverArgs {
     /// Only print a JSON report of this server's state, for use with --survivor on another machine
     #[arg(long, conflicts_with_all = ["survivor", "yes", "force"])]
     pub report: bool,
-    /// Perform the recovery; without this flag, only show what would be done and what may be lost
+    /// Confirm that the other servers are off, and recover; without this flag, only show what would be done and what may be lost
     #[arg(long)]
     pub yes: bool,
     /// Recover even if a safer option exists

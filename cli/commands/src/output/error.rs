@@ -14,7 +14,7 @@ pub(crate) const EXIT_FAILED: u8 = 2;
 /// Exit code when a wait times out.
 pub(crate) const EXIT_TIMEOUT: u8 = 3;
 
-/// Exit code of an agent that the cluster rejects. Restarting the agent with the same configuration would fail again.
+/// Exit code of an agent or server that the cluster rejects. Restarting it with the same configuration would fail again.
 pub const EXIT_REFUSED: u8 = 4;
 
 /// Why a command failed.
@@ -95,7 +95,7 @@ pub enum CliError {
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The cluster rejected this agent.
+    /// The cluster rejected this agent or server.
     #[error("{doing}")]
     Refused {
         /// What failed.

@@ -1,4 +1,4 @@
-//! Waits until the installed server is a voter and the node is ready, and approves the node's gateway.
+//! Waits until the installed server is a voter or the standby, and the node is ready, and approves the node's gateway.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(super) async fn wait(services: &[Service]) -> Result<(), CliError> {
             let kubeconfig = Some(service.data_dir().join(ADMIN));
             let connection = Connection { kubeconfig, ..Connection::default() };
             let client = connect::connect_locally(&connection)?.client;
-            until(Role::Server, || is_voter(&client, service)).await?;
+            until(Role::Server, || is_member(&client, service)).await?;
             continue;
         }
         let args: AgentArgs = service.args().map_err(CliError::Usage)?;
@@ -73,7 +73,7 @@ pub(super) fn cause(error: impl std::error::Error + 'static) -> String {
     Chain(&error).to_string()
 }
 
-async fn is_voter(client: &Client, server: &Service) -> Result<(), String> {
+async fn is_member(client: &Client, server: &Service) -> Result<(), String> {
     let record = std::fs::read(server.data_dir().join("member.json")).map_err(cause)?;
     let record: Value = serde_json::from_slice(&record).map_err(cause)?;
     let request = Request::get(protocol::CLUSTER_STATUS);
@@ -83,9 +83,11 @@ async fn is_voter(client: &Client, server: &Service) -> Result<(), String> {
     }
     let own =
         read::items(&status, "/members").iter().find(|member| member.get("id") == record.get("id"));
-    match own.map(|member| read::text(member, "/role")) {
-        Some("leader" | "voter") => Ok(()),
-        _ => Err("it is not a voter; check that the other servers can reach its port".to_owned()),
+    match own.map(|member| (read::text(member, "/role"), read::at(member, "/standby") == true)) {
+        Some(("leader" | "voter", _) | (_, true)) => Ok(()),
+        _ => {
+            Err("it has not caught up; check that the other servers can reach its port".to_owned())
+        }
     }
 }
 

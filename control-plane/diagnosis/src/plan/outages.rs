@@ -40,7 +40,7 @@ pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observatio
         scenario.without_nodes.iter().any(|name| name == server)
             || lost.iter().any(|node| context.observed.shares_machine(server, node))
     };
-    for (name, is_up) in &mut observed.voters {
+    for (name, is_up) in observed.voters.iter_mut().chain(&mut observed.learners) {
         *is_up &= !is_lost(name);
     }
     observed.gateways.retain(|known| match known.host {
@@ -54,11 +54,14 @@ pub(crate) fn remaining(context: Context<'_>, scenario: &Scenario) -> Observatio
 pub(super) fn lost_quorum(observed: &Observations) -> Option<Outage> {
     let total = observed.voters.len();
     let up = observed.voters.values().filter(|is_up| **is_up).count();
+    let way_out = observed
+        .standby()
+        .map(|name| format!(" `skiff cluster recover` on {name} goes on without it."));
     (total > 0 && up <= total / 2).then(|| Outage {
         object: Reference::cluster(),
         cause: Cause::NoLeader,
         root_cause: Cause::NoLeader,
-        message: format!("Only {up} of {total} servers would be up, which is no quorum. The API stops, no pod is replaced, fenced pods stop, and replicated volumes that lose a copy take no writes."),
+        message: format!("Only {up} of {total} voting servers would be up, which is no quorum. The API stops, no pod is replaced, fenced pods stop, and replicated volumes that lose a copy take no writes.{}", way_out.unwrap_or_default()),
     })
 }
 

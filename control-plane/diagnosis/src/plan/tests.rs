@@ -405,3 +405,28 @@ fn what_becomes_of_a_host_path_is_unknown() {
     let found = crate::risks::assess(world.context(), None, &world.limits());
     assert_eq!(found.losses[0].data, crate::risks::Data::Unknown);
 }
+
+#[test]
+fn the_loss_of_a_standby_stops_nothing_and_that_of_the_only_voter_needs_a_recovery() {
+    use crate::risks::{self, Downtime};
+    for (class, is_recoverable) in [("replicated", true), ("local", false)] {
+        let mut world = World::new();
+        add_database(&mut world, class);
+        let pod = world.viewer.state.list(Kind::Pod, None).next().unwrap();
+        let first = pod.pod().unwrap().node.as_deref().unwrap().to_owned();
+        let second = if first == "n1" { "n2" } else { "n1" };
+        world.recording.observed.voters = [(first.clone(), true)].into();
+        world.recording.observed.learners = [(second.to_owned(), true)].into();
+        let found = risks::assess(world.context(), None, &world.limits());
+        let of = |machine: &str| {
+            let loss = found.losses.iter().find(|loss| loss.machine.as_deref() == Some(machine));
+            loss.map(|loss| (loss.downtime, loss.recover_on.as_deref())).unwrap()
+        };
+        assert_eq!(of(second), (Downtime::None, None), "{class}");
+        assert_eq!(
+            of(&first),
+            (Downtime::UntilRepaired, is_recoverable.then_some(second)),
+            "{class}"
+        );
+    }
+}

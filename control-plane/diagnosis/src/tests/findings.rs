@@ -392,8 +392,17 @@ fn severity_follows_the_remaining_margin() {
             ..Observations::default()
         })
     };
+    let standby = |is_up| {
+        having(Observations {
+            voters: [("a".to_owned(), true)].into(),
+            learners: [("b".to_owned(), is_up)].into(),
+            ..Observations::default()
+        })
+    };
     let cases = [
         ("one server", servers(1, 0), None),
+        ("one and its standby", standby(true), None),
+        ("a silent standby", standby(false), Some(Severity::Warning)),
         ("two servers", servers(2, 0), Some(Severity::Info)),
         ("three servers", servers(3, 0), None),
         ("two of three servers", servers(3, 1), Some(Severity::Critical)),

@@ -193,15 +193,34 @@ pub(crate) fn mark_unconfirmed(volume: &mut Value) {
     if let Some(mut record) = Record::of(volume) {
         record.is_unconfirmed = true;
         (record.moving_to, record.moving_from, record.promoting) = (None, None, None);
+        record.lost_node = None;
         store(volume, &record);
     }
 }
 
-/// The replicated volumes of a state that is being restored, marked as possibly out of date.
-pub fn restored(state: &State) -> impl Iterator<Item = Object> {
-    volumes(state).map(|(object, ..)| {
+/// The replicated volumes of a state that is being restored, marked as possibly out of date. They go on without the
+/// copies on `lost_node`.
+pub fn restored(state: &State, lost_node: Option<&str>) -> impl Iterator<Item = Object> {
+    volumes(state).map(move |(object, ..)| {
         let mut draft = Draft::of(object);
         mark_unconfirmed(&mut draft.value);
+        if let Some(mut record) = Record::of(&draft.value) {
+            record.lost_node = lost_node.map(str::to_owned);
+            store(&mut draft.value, &record);
+        }
         draft.object()
     })
+}
+
+/// The copy with which a volume goes on without the node `lost`: one in sync, or else the newest stale one. Never one
+/// that a resync has begun to overwrite.
+#[must_use]
+pub fn survivor<'a>(record: &'a Record, lost: &str) -> Option<&'a str> {
+    let others = || record.nodes().filter(|node| *node != lost);
+    let stale = others().filter_map(|node| {
+        let copy = record.copies.get(node).filter(|copy| !copy.is_partial)?;
+        Some((copy.stale_since.as_ref().filter(|_| !copy.is_rolled_back)?, node))
+    });
+    let in_sync = others().find(|node| record.placement.in_sync_image(node).is_some());
+    in_sync.or_else(|| stale.max().map(|(_, node)| node))
 }

@@ -16,7 +16,7 @@ use crate::State;
 use crate::policy::backup::points;
 use crate::policy::node_affinity::Affinity;
 use crate::policy::volume::SELECTED_NODE;
-use crate::policy::{release, replicated};
+use crate::policy::{release, replicated, servers};
 
 /// The provisioner of StorageClasses whose volumes are created manually.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -84,7 +84,8 @@ pub(super) struct Volumes {
     for_one_pod: Vec<Key>,
     /// For each replicated volume, the nodes that can serve it.
     copies: Vec<Vec<Slot>>,
-    /// The node that serves the first of them now. It has run the pod's image, and needs no handover.
+    /// The node that should serve them: that of the only voter, or else the one that serves the first of them now. That
+    /// has run the pod's image, and needs no handover.
     pub(super) primary: Option<Slot>,
     /// Whether a replicated volume will be provisioned on the pod's node.
     needs_replication: bool,
@@ -108,6 +109,11 @@ impl Volumes {
             volumes
                 .add(cluster, snapshot.state, claim)
                 .map_err(|why| format!("persistentvolumeclaim {:?} {why}", claim.key.name))?;
+        }
+        if volumes.needs_replication || !volumes.copies.is_empty() {
+            let voter = servers::voter_node(snapshot.state).and_then(|node| cluster.find(&node));
+            let voter = voter.filter(|slot| volumes.missing_copy(*slot).is_none());
+            volumes.primary = voter.or(volumes.primary);
         }
         if !volumes.pooled.is_empty() {
             volumes.unserved = snapshot.pool().unserved(cluster, &volumes.pooled);

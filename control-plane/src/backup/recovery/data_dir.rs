@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::CertificateDer;
@@ -11,10 +12,11 @@ use skiff_backup::file::Keys;
 use skiff_store::StoreConfig;
 
 use super::credentials::{RestoredCa, reset_credentials};
-use super::{ExaminedStore, RecoveryError, Restored, Survivor, examine, restore};
+use super::{ExaminedStore, Rebuilt, RecoveryError, Restored, Survivor, examine, rebuild, restore};
 use crate::backup::Backup;
-use crate::cluster::members::host_name;
 use crate::cluster::members::record::Record;
+use crate::cluster::members::{Member, host_name};
+use crate::cluster::{joining, replaced};
 use crate::identity::join::check_name;
 use crate::identity::pki::{Pki, sha256_hex};
 use crate::util::now;
@@ -23,6 +25,8 @@ use crate::util::now;
 const PKI: &str = "pki";
 /// Marker file that exists while a restore is unfinished.
 const UNFINISHED: &str = "restore-unfinished";
+/// How long a server may take to answer before a recovery takes it for off. One that is starting needs a while.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// Ignored when checking that a directory is empty, because file system roots contain it.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -80,6 +84,33 @@ impl DataDir {
             names.insert(*id, name.clone());
         }
         Ok(found)
+    }
+
+    /// Checks that none of the other `voters` answers.
+    ///
+    /// # Errors
+    /// [`RecoveryError::Answers`].
+    pub async fn check_off(&self, voters: Vec<Member>) -> Result<(), RecoveryError> {
+        let cluster = &self.cluster()?;
+        let checks = voters.into_iter().map(|voter| async move {
+            match joining::has_ca(&voter.address, cluster, ANSWER_MAX).await {
+                Some(true) => Err(RecoveryError::Answers(voter)),
+                Some(false) | None => Ok(()),
+            }
+        });
+        futures_util::future::try_join_all(checks).await.map(drop)
+    }
+
+    /// Makes the examined member the only one, also if it had been replaced.
+    ///
+    /// # Errors
+    /// [`RecoveryError`], as for [`rebuild`].
+    pub fn recover(&self, found: ExaminedStore, margin: u64) -> Result<Rebuilt, RecoveryError> {
+        let marker = self.dir.join(replaced::MARKER);
+        if marker.exists() {
+            fs::remove_file(&marker).map_err(file("remove", &marker))?;
+        }
+        rebuild(&mut self.store()?, found, margin)
     }
 
     /// The SHA-256 of the certificate of the cluster's CA, in hex; empty if there is none.

@@ -22,12 +22,14 @@ pub(super) fn fresh_id(at: &StateAt) -> u64 {
 }
 
 /// Advances the revision of the state and of its log position by `margin`. Removes every member except the one with id
-/// `kept` from the member list. Members that join later get ids of at least `next`.
+/// `kept` from the member list. Members that join later get ids of at least `next`. Replicated volumes do not wait for
+/// `lost_node`.
 pub(super) fn advance_revision(
     at: StateAt,
     kept: u64,
     next: u64,
     margin: u64,
+    lost_node: Option<&str>,
 ) -> Result<StateAt, RecoveryError> {
     let before = at.mark.revision;
     let beyond = || RecoveryError::Revision { revision: before, margin };
@@ -38,7 +40,7 @@ pub(super) fn advance_revision(
     // The nodes may know placements of replicated volumes that this state lacks.
     let changed = list
         .into_iter()
-        .chain(replicated::restored(&at.state))
+        .chain(replicated::restored(&at.state, lost_node))
         .map(|object| object.with_revision(Revision(revision)));
     let objects = at.state.objects().cloned().chain(changed);
     let state = State::restore(Revision(revision), objects);

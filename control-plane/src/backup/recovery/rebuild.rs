@@ -10,6 +10,10 @@ use skiff_store::log::{Base, Log, LogError};
 
 use super::{ExaminedStore, RecoveryError, list};
 
+/// How far the term advances. A lost server that was a quorum by itself may have gone on electing itself, and must not
+/// be able to depose its successor.
+pub(super) const TERM_MARGIN: u64 = 1_000_000;
+
 /// The rebuilt single-member group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rebuilt {
@@ -29,10 +33,13 @@ pub fn rebuild(
     found: ExaminedStore,
     margin: u64,
 ) -> Result<Rebuilt, RecoveryError> {
+    let lost_node = found.lost_node();
     let ExaminedStore { mut log, at, lock, .. } = found;
     let next = list::fresh_id(&at);
-    let term = log.view().hard_state().term + 1;
-    let mut at = list::advance_revision(at, config.member, next, margin)?;
+    let term = log.view().hard_state().term + TERM_MARGIN;
+    let mut at = list::advance_revision(at, config.member, next, margin, lost_node.as_deref())?;
+    // The checkpoint carries the term, in case the log is not reset before a crash.
+    at.mark.term = term;
     at.mark.conf_state = only(config.member);
     // Write the checkpoint twice: at startup a server may fall back to the second newest checkpoint, which must not
     // contain the old membership.

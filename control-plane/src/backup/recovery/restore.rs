@@ -37,7 +37,7 @@ pub fn restore(
 ) -> Result<Restored, RecoveryError> {
     let member = config.member;
     let next = list::fresh_id(&at).max(member + 1);
-    let mut at = list::advance_revision(at, member, next, margin)?;
+    let mut at = list::advance_revision(at, member, next, margin, None)?;
     // A log that starts at index 0 would be treated as a new cluster's.
     at.mark.index = at.mark.index.max(1);
     at.mark.term = at.mark.term.max(1);

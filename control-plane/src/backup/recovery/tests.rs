@@ -236,7 +236,7 @@ fn a_survivor_becomes_the_only_member_and_keeps_all_that_it_has() {
     assert_eq!(rebuilt.mark.revision, WRITTEN - 1 + MARGIN);
     assert!(world.recover().unwrap().is_none(), "the second time there is nothing to do");
     let after = world.survivor();
-    assert_eq!((after.term, after.commit), (5, WRITTEN));
+    assert_eq!((after.term, after.commit), (4 + rebuild::TERM_MARGIN, WRITTEN));
     assert_eq!((after.voters, after.last_index), (vec![1], WRITTEN));
     assert_goes_on(&world, "recovered");
 }

@@ -79,7 +79,7 @@ pub(crate) async fn check_restart(
     };
     if let Some((hash, bad_answer)) = question {
         for address in options.addresses() {
-            if has_ca(&address, &hash).await == Some(bad_answer) {
+            if has_ca(&address, &hash, PROBE_TIMEOUT).await == Some(bad_answer) {
                 return refuse(format!("the server at {address}"));
             }
         }
@@ -100,10 +100,10 @@ pub(crate) async fn check_restart(
 
 /// Whether a server's certificate was issued by the CA with this hash; `None` if it is unreachable. Only performs a TLS
 /// handshake.
-async fn has_ca(address: &str, hash: &str) -> Option<bool> {
+pub(crate) async fn has_ca(address: &str, hash: &str, limit: Duration) -> Option<bool> {
     let tls = Arc::new(joining_tls(hash).ok()?);
     let ask = ServerRequest { address, tls, path: "/", token: None };
-    match timeout(PROBE_TIMEOUT, ask.dial()).await.ok()? {
+    match timeout(limit, ask.dial()).await.ok()? {
         Ok(_) | Err(ServerRequestError::NameMismatch { .. }) => Some(true),
         Err(ServerRequestError::ForeignCluster { .. }) => Some(false),
         Err(

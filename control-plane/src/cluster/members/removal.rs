@@ -26,7 +26,7 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
     let others: Vec<u64> = status.voters.iter().copied().filter(|other| *other != id).collect();
     if others.is_empty() {
         return Err(format!(
-            "{} is the last voter and cannot be removed; add another server first with `skiff cluster add`",
+            "{} is the last voter and cannot be removed; first add another server with `skiff cluster add`, or wait until one has caught up",
             name(id)
         ));
     }

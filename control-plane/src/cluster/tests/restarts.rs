@@ -9,7 +9,7 @@ use super::*;
 async fn the_first_command_line_works_after_a_rotation_and_another_clusters_does_not() {
     let (a, other) = (founder().await, founder().await);
     let (first, b) = (a.invitation(), joined("b", &a).await);
-    until(|| b.store().status().voters.len() == 2).await;
+    until(|| b.store().status().learners == [2]).await;
     for step in ["begin", "finish"] {
         let asked = Some(json!({"do": step}));
         a.ask("admin", "/skiff/v1/cluster/ca", asked).await.unwrap();
@@ -92,7 +92,7 @@ async fn the_tokens_of_a_removed_server_are_revoked() {
     }
 }
 
-async fn copy_of(dir: &Path) -> TempDir {
+pub(super) async fn copy_of(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     let mut cp = tokio::process::Command::new("cp");
     cp.arg("-aT").arg(dir).arg(copy.path());
@@ -113,6 +113,28 @@ async fn a_follower_that_starts_from_an_old_copy_catches_up_under_the_same_leade
     let older = Server::start(config(snapshot.path(), "c")).await.unwrap();
     until(|| older.store().state().get(&key).is_some()).await;
     for server in [a.server, b.server, older] {
+        server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_hands_over_when_it_stops_and_comes_back_at_another_address() {
+    let [a, b, c] = three().await;
+    let Running { server, dir } = a;
+    let before = server.address.to_string();
+    let term = b.store().status().term;
+    server.stop().await;
+    until(|| b.store().is_leader() || c.store().is_leader()).await;
+    // Exactly one election took place: the leader handed over before it stopped.
+    assert_eq!(b.store().status().term.max(c.store().status().term), term + 1);
+    let server = Server::start(config(dir.path(), "a")).await.unwrap();
+    assert_ne!(server.address.to_string(), before);
+    let address = server.address.to_string();
+    for running in [&b, &c] {
+        until(|| of(&running.store().state())[&1].address == address).await;
+    }
+    until(|| of(&server.store().state())[&1].address == address).await;
+    for server in [server, b.server, c.server] {
         server.stop().await;
     }
 }

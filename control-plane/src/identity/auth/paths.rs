@@ -93,7 +93,7 @@ pub(super) const PATHS: &[(&str, &str, AllowedCallers)] = &[
     // Open to servers: a leader that is being removed transfers leadership and forwards the removal to the new leader.
     ("POST", protocol::CLUSTER_REMOVE, Servers),
     ("POST", protocol::CLUSTER_PROMOTE, Admins),
-    ("POST", protocol::CLUSTER_TRANSFER, Admins),
+    ("POST", protocol::CLUSTER_TRANSFER, Servers),
     ("GET", protocol::NETWORK_PODS, Nodes),
     ("GET", protocol::NETWORK_APPLIED, Nodes),
     ("POST", protocol::USERS, Admins),

@@ -14,7 +14,7 @@ pub enum Cause {
     /// The servers that the CLI reaches have no leader. This cannot be an alert; use a
     /// [heartbeat](monitoring.md#heartbeat). Severity: critical.
     NoLeader,
-    /// A voting server does not respond to the leader. As info: there are exactly two, and the API needs both.
+    /// A voting server, or the standby of the only one, does not respond to the leader. As info: exactly two vote, and the API needs both.
     /// Severity: critical; warning if another server may fail.
     QuorumAtRisk,
     /// A node's agent sends no heartbeats, its certificate has expired, or its host was shut down. An agent that starts

@@ -37,6 +37,9 @@ pub struct Record {
     /// The record was restored, so the nodes may know a newer placement. Nothing changes until they have reported.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unconfirmed: bool,
+    /// The node that an administrator has declared off in a recovery. An unconfirmed record does not wait for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_node: Option<String>,
     /// A summary of `copies`.
     pub health: Health,
     /// The state of each node's copy.
@@ -179,6 +182,7 @@ impl Record {
         Self {
             placement,
             is_unconfirmed: false,
+            lost_node: None,
             health: Health::Rebuilding,
             copies: BTreeMap::new(),
             problem: None,

@@ -46,7 +46,7 @@ impl Site {
         cluster.wait_until_up();
         cluster.join_server();
         cluster.join_server();
-        cluster.wait_for_voters(3);
+        cluster.wait_for_servers(3);
         let kubectl = newest_kubectl(&cluster);
         let mut site = Self { world: World::without_nodes(cluster, 3), address, kubectl };
         ALL.into_iter().for_each(|host| site.start_agent(host));

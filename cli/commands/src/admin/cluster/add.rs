@@ -27,7 +27,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &AddArgs) -> Result<(), CliErro
     let command = command(&servers, json::text(&invitation, "/token"), args);
     print::text(&format!(
         "Run this on the new machine before {expires}:\n\n  {command}\n\nThe new server copies the state \
-             and becomes a voter automatically; see `skiff cluster status`.\n"
+             and votes once the cluster has three servers; see `skiff cluster status`.\n"
     ))
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::Value;
 use skiff_api::{Millis, protocol};
 use skiff_client::{Client, ClientError, Request};
@@ -17,6 +18,34 @@ use crate::output::{age, print};
 /// Time limit for each further server that is asked for the leader.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Who leads and who votes, from the cluster status.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Group {
+    leader: Option<u64>,
+    members: Vec<Member>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Member {
+    name: String,
+    role: Option<String>,
+    active: Option<bool>,
+}
+
+impl Group {
+    fn of(status: &Value) -> Self {
+        Self::deserialize(status).unwrap_or_default()
+    }
+}
+
+impl Member {
+    fn has_role(&self, role: &str) -> bool {
+        self.role.as_deref() == Some(role)
+    }
+}
+
 /// Runs `skiff cluster status`.
 pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(), CliError> {
     let status = fetch(&cluster.client).await?;
@@ -26,6 +55,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(
             print::text(&table(&status).text(true))?;
             print::line(&quorum_summary(&status))?;
             let more = [
+                standby(&status),
                 full_disks(&status),
                 unconfirmed_upgrade(&status),
                 ca_expiry_warning(&status, age::now()),
@@ -84,6 +114,20 @@ fn version(member: &Value) -> String {
     }
 }
 
+/// What the second of two servers is for, if the cluster has one that does not vote.
+pub fn standby(status: &Value) -> Option<String> {
+    let (learners, voters): (Vec<_>, Vec<_>) =
+        Group::of(status).members.into_iter().partition(|member| member.has_role("learner"));
+    let ([Member { name: first, .. }], [Member { name: second, .. }]) = (&*voters, &*learners)
+    else {
+        return None;
+    };
+    Some(format!(
+        "{second} does not vote until there is a third server, so its loss stops nothing. If {first} is lost, run on \
+         {second}: skiff cluster recover"
+    ))
+}
+
 /// A reminder of an upgrade that is not confirmed, if there is one.
 fn unconfirmed_upgrade(status: &Value) -> Option<String> {
     let new = json::at(status, "/unconfirmedUpgrade").as_str()?;
@@ -101,6 +145,7 @@ fn health(member: &Value) -> &'static str {
         (_, Some(false)) => "silent",
         (_, Some(true)) if json::flag(member, "/inSnapshot") => "receiving a snapshot",
         (_, Some(true)) if json::flag(member, "/diskFull") => "disk full",
+        ("learner", Some(true)) if json::flag(member, "/standby") => "standby",
         ("learner", Some(true)) => "catching up",
         (_, Some(true)) => "ok",
     }
@@ -134,17 +179,16 @@ fn ca_expiry_warning(status: &Value, now: Millis) -> Option<String> {
 
 /// A summary of how many voters are up and how many more failures the cluster tolerates.
 fn quorum_summary(status: &Value) -> String {
-    let members = json::items(status, "/members");
-    let is_voter = |member: &&Value| matches!(json::text(member, "/role"), "leader" | "voter");
-    let is_active = |member: &&Value| json::flag(member, "/active");
-    let voters = members.iter().filter(is_voter).count();
-    let alive = members.iter().filter(is_voter).filter(is_active).count();
-    let leader = json::int(status, "/leader");
-    if leader == 0 {
+    let Group { leader, members } = Group::of(status);
+    let voting =
+        members.iter().filter(|member| member.has_role("leader") || member.has_role("voter"));
+    let voters = voting.clone().count();
+    let alive = voting.filter(|member| member.active == Some(true)).count();
+    if leader.is_none_or(|id| id == 0) {
         let needed = voters / 2 + 1;
         return format!("There is no leader: {needed} of {voters} voting servers must be up.");
     }
-    if members.iter().all(|member| json::at(member, "/active").is_null()) {
+    if members.iter().all(|member| member.active.is_none()) {
         return "Could not get the health of the servers from the leader.".to_owned();
     }
     let spare = alive.saturating_sub(voters / 2 + 1);
@@ -153,6 +197,7 @@ fn quorum_summary(status: &Value) -> String {
         1 => "The cluster tolerates one failure".to_owned(),
         more => format!("The cluster tolerates {more} failures"),
     };
+    let may = if voters == 1 && members.len() > 1 { "Its failure stops the API" } else { &may };
     format!("{alive} of {voters} voting servers are up. {may}.")
 }
 
@@ -195,6 +240,20 @@ e      9    <none>    h:9       <unknown>   not in the group       <unknown>
         assert_eq!(table(&status).text(true), expected);
         let words = full_disks(&status).unwrap_or_default();
         assert!(words.starts_with("The disk of f is full"), "{words}");
+    }
+
+    #[test]
+    fn the_second_of_two_servers_is_shown_as_the_standby() {
+        let mut second = member("b", "learner", true, 0);
+        second["standby"] = true.into();
+        assert_eq!(health(&second), "standby");
+        let mut members = vec![member("a", "leader", true, 0), second];
+        let status = json!({"leader": 1, "members": members});
+        assert!(quorum_summary(&status).ends_with("are up. Its failure stops the API."));
+        let words = standby(&status).unwrap_or_default();
+        assert!(words.ends_with("If a is lost, run on b: skiff cluster recover"), "{words}");
+        members.push(member("c", "voter", true, 0));
+        assert_eq!(standby(&json!({"members": members})), None);
     }
 
     #[test]

@@ -72,7 +72,7 @@ fn unsteady(node: &Object) -> Option<Finding> {
 /// The remedy for a host that will not return.
 fn removal(state: &State, observed: &Observations, name: &str) -> String {
     let has_node = state.get(&Key::cluster(Kind::Node, name)).is_some();
-    let command = match (has_node, observed.voters.contains_key(name)) {
+    let command = match (has_node, observed.servers().any(|server| server == name)) {
         (true, true) => format!("skiff node remove {name} --server-role --yes"),
         (true, false) => format!("skiff node remove {name} --yes"),
         (false, _) => format!("skiff cluster remove {name}"),
@@ -85,6 +85,10 @@ pub(super) fn quorum(state: &State, observed: &Observations) -> Vec<Finding> {
     let up = observed.voters.values().filter(|up| **up).count();
     if (voters, up) == (2, 2) {
         return vec![two_servers()];
+    }
+    if (voters, up) == (1, 1) {
+        let silent = observed.learners.iter().filter(|(_, up)| !**up);
+        return silent.map(|(name, _)| silent_standby(state, observed, name)).collect();
     }
     let (severity, outlook) = match up.saturating_sub(voters / 2 + 1) {
         0 => (Severity::Critical, "One more failure stops the API."),
@@ -107,10 +111,19 @@ pub(super) fn quorum(state: &State, observed: &Observations) -> Vec<Finding> {
     .collect()
 }
 
-/// Two servers look redundant, but the API needs both.
+fn silent_standby(state: &State, observed: &Observations, name: &str) -> Finding {
+    let evidence = "The server does not respond to the leader. It does not vote, so nothing stops, but it could only take over with old data.";
+    let remedy = format!(
+        "Start the server, and check that the leader reaches its port. {}",
+        removal(state, observed, name)
+    );
+    warning(Cause::QuorumAtRisk, Reference::server(name), evidence, remedy)
+}
+
+/// Two voters look redundant, but the API needs both. They remain only while an upgrade is not confirmed.
 fn two_servers() -> Finding {
     let evidence = "The cluster has two voting servers, so the failure of either stops the API.";
-    let remedy = "Add a third: skiff node add USER@HOST --server-role".to_owned();
+    let remedy = "One stops voting by itself, once no upgrade waits for `skiff upgrade --confirm`. Or add a third: skiff node add USER@HOST --server-role".to_owned();
     Finding {
         severity: Severity::Info,
         ..warning(Cause::QuorumAtRisk, Reference::cluster(), evidence, remedy)

@@ -158,6 +158,7 @@ impl<'a> Volume<'a> {
         self.adopt_newer_placement();
         self.observe(nodes);
         self.promote_by_request();
+        self.leave_lost_node();
         self.follow_given_up();
         self.follow_wanted_copies();
         if self.record.is_unconfirmed {

@@ -21,6 +21,10 @@ impl Node {
             self.active_before_check = active.map(|(id, _)| *id).collect();
         }
         self.raw.tick();
+        // A learner never campaigns, and so would name a dead leader for ever.
+        if !self.raw.raft.promotable() && self.raw.raft.election_elapsed >= 2 * ELECTION_TICKS {
+            self.raw.raft.leader_id = raft::INVALID_ID;
+        }
         if self.leads().is_none() || self.raw.raft.election_elapsed >= GRACE_TICKS {
             self.active_before_check.clear();
         }

@@ -27,17 +27,24 @@ impl Node {
         if raft.has_pending_conf() || !joint.voters_outgoing.is_empty() {
             return Err(ChangeError::UnderWay);
         }
-        let (kind, member) = match change {
-            MemberChange::AddLearner(member) => (ConfChangeType::AddLearnerNode, member),
-            MemberChange::Promote(member) => (ConfChangeType::AddNode, member),
-            MemberChange::Remove(member) => (ConfChangeType::RemoveNode, member),
+        let (kind, members) = match change {
+            MemberChange::AddLearner(member) | MemberChange::Demote(member) => {
+                (ConfChangeType::AddLearnerNode, vec![member])
+            }
+            MemberChange::Promote(member) => (ConfChangeType::AddNode, vec![member]),
+            MemberChange::PromoteBoth(second, third) => {
+                (ConfChangeType::AddNode, vec![second, third])
+            }
+            MemberChange::Remove(member) => (ConfChangeType::RemoveNode, vec![member]),
         };
-        let mut single = ConfChangeSingle::default();
-        single.set_change_type(kind);
-        single.node_id = member;
         let mut joint = ConfChangeV2::default();
         joint.set_transition(ConfChangeTransition::Implicit);
-        joint.mut_changes().push(single);
+        for member in members {
+            let mut single = ConfChangeSingle::default();
+            single.set_change_type(kind);
+            single.node_id = member;
+            joint.mut_changes().push(single);
+        }
         let proposed = self.raw.propose_conf_change(Vec::new(), joint);
         proposed.map_err(|err| {
             tracing::debug!(%err, "raft dropped a membership change");
@@ -53,6 +60,8 @@ impl Node {
         let applied = match change {
             MemberChange::AddLearner(id) => voter(id) || conf.learners.contains(&id),
             MemberChange::Promote(id) => voter(id),
+            MemberChange::PromoteBoth(second, third) => voter(second) && voter(third),
+            MemberChange::Demote(id) => !voter(id),
             MemberChange::Remove(id) => !voter(id) && !conf.learners.contains(&id),
         };
         applied && conf.voters_outgoing.is_empty() && !raft.has_pending_conf()
@@ -114,6 +123,12 @@ fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError
         MemberChange::Promote(id) if !learner(id) => {
             refused(format!("server {id} is not a member; it has to join first"))
         }
+        MemberChange::PromoteBoth(second, third) => [second, third]
+            .into_iter()
+            .try_for_each(|member| check(raw, MemberChange::Promote(member))),
+        MemberChange::Demote(id) if !voter(id) || id == raw.raft.id => {
+            refused(format!("server {id} is the leader, or has no vote"))
+        }
         MemberChange::Remove(id) if !voter(id) && !learner(id) => {
             refused(format!("server {id} is not a member"))
         }
@@ -125,6 +140,9 @@ fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError
                 "server {id} is the leader; first transfer leadership with `skiff cluster transfer`"
             ))
         }
-        MemberChange::AddLearner(_) | MemberChange::Promote(_) | MemberChange::Remove(_) => Ok(()),
+        MemberChange::AddLearner(_)
+        | MemberChange::Promote(_)
+        | MemberChange::Demote(_)
+        | MemberChange::Remove(_) => Ok(()),
     }
 }

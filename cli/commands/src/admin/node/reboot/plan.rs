@@ -85,11 +85,18 @@ impl Snapshot {
             let permanent = obstacles.find(|obstacle| matches!(obstacle, Obstacle::Permanent(_)));
             permanent.map_or(Ok(()), Err)?;
         }
+        // The leader goes last, to be elected once. The only voter goes first instead: replicated volumes then leave the
+        // other machines for its own.
+        let voters = self.view.processes.iter().filter(|process| process.voter).count();
         // A server that is down goes first, because all others would wait for it.
         let first = left.iter().copied().min_by_key(|node| {
             let server = self.server(node);
             let is_leader = server.is_some_and(|process| process.leader);
-            (local == Some(*node), is_leader, server.is_none_or(|process| process.ready))
+            (
+                local == Some(*node),
+                is_leader != (voters == 1),
+                server.is_none_or(|process| process.ready),
+            )
         });
         let node = first.unwrap_or_default();
         let own = self.server(node);

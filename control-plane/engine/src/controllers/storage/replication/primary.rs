@@ -5,9 +5,9 @@ use std::time::Duration;
 use skiff_api::volume::replicated::CopyState;
 use skiff_api::volume::replication::{MAX_COPIES, Placement};
 
-use super::Volume;
+use super::{REPORT_AGE_MAX, Volume};
 use crate::object::event::Severity;
-use crate::policy::replicated::rebuild_delay;
+use crate::policy::replicated::{rebuild_delay, survivor};
 
 /// How long a primary's volume process may be reported as unresponsive. Restarting it takes less.
 const UNRESPONSIVE_MAX: Duration = Duration::from_secs(10);
@@ -83,21 +83,56 @@ impl Volume<'_> {
             Ok((next.ok_or("its node has not reported it")?, loss))
         });
         let (reason, message) = match promoted {
-            Ok((mut next, loss)) => {
+            Ok((next, loss)) => {
                 let others: Vec<_> =
                     self.record.given_up_for(&node).into_iter().map(str::to_owned).collect();
                 self.record.given_up.extend(others);
-                if std::mem::take(&mut self.record.is_unconfirmed) {
-                    next.version = self.past_lost_history(next.version);
-                    next.epoch = self.past_lost_history(next.epoch);
-                }
-                self.record.placement = next;
+                self.force(next);
                 let message = format!("An administrator promoted the copy on {node}. {loss}");
                 ("StaleCopyPromoted", message)
             }
             Err(why) => ("PromotionFailed", format!("The copy on {node} was not promoted: {why}")),
         };
         self.events.push((Severity::Warning, reason, message));
+    }
+
+    /// After a recovery, promotes the best copy outside the lost machine. Nothing is given up: if that machine returns
+    /// with newer writes, its copy is kept.
+    pub(super) fn leave_lost_node(&mut self) {
+        let is_unconfirmed = self.record.is_unconfirmed;
+        self.record.lost_node.take_if(|_| !is_unconfirmed);
+        let Some((next, message)) = self.without_lost_node() else {
+            return;
+        };
+        self.force(next);
+        self.record.lost_node = None;
+        self.events.push((Severity::Warning, "Failover", message));
+    }
+
+    fn without_lost_node(&self) -> Option<(Placement, String)> {
+        let lost = self.record.lost_node.as_deref()?;
+        // If only its server is gone, the node reports, and no write is lost.
+        let is_off = self.seen.age >= REPORT_AGE_MAX
+            && matches!(self.record.state(lost), CopyState::Unreachable | CopyState::Failed);
+        let node = survivor(&self.record, lost).filter(|node| {
+            matches!(self.record.state(node), CopyState::InSync | CopyState::Stale)
+        })?;
+        if !is_off || self.unconfirmed_nodes() != [lost] {
+            return None;
+        }
+        let message = format!(
+            "The cluster was recovered without {lost}, so the copy on {node} is the primary"
+        );
+        Some((self.placement().promote_stale(node, self.report(node)?)?, message))
+    }
+
+    /// Takes a placement on an administrator's word, which also confirms a restored record.
+    fn force(&mut self, mut next: Placement) {
+        if std::mem::take(&mut self.record.is_unconfirmed) {
+            next.version = self.past_lost_history(next.version);
+            next.epoch = self.past_lost_history(next.epoch);
+        }
+        self.record.placement = next;
     }
 
     /// The placement in which an administrator has made `node` the primary.

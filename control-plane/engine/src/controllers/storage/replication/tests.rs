@@ -4,6 +4,7 @@ mod commands;
 mod rollbacks;
 mod scrubs;
 mod site;
+mod two_machines;
 
 use serde_json::json;
 use skiff_api::volume::replicated::Health;

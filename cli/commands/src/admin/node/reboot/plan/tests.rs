@@ -16,7 +16,7 @@ fn cluster(facts: &str) -> Snapshot {
     };
     let names = || ["a", "b", "c"].into_iter().filter(|name| !has("absent", name));
     let process = |id: String| Process {
-        voter: id.starts_with("server/"),
+        voter: id.starts_with("server/") && !has("standby", &id),
         leader: id == "server/a",
         ready: !has("down", &id) && !has("unready", &id),
         report: (!has("down", &id)).then(|| Report {
@@ -121,4 +121,12 @@ fn the_api_is_down_with_fewer_than_three_servers() {
     for (facts, expected) in [("", false), ("absent:c", true), ("absent:b absent:c", true)] {
         assert_eq!(cluster(facts).interrupts_api("a"), expected, "{facts}");
     }
+}
+
+#[test]
+fn the_only_voter_reboots_first_and_only_its_reboot_interrupts_the_api() {
+    let mut two = cluster("absent:c standby:server/b");
+    two.budgets.clear();
+    assert_eq!(two.next(&["b", "a"], None), Ok("a"));
+    assert_eq!(["a", "b"].map(|node| two.interrupts_api(node)), [true, false]);
 }

@@ -75,7 +75,7 @@ fn a_half_overwritten_copy_is_flagged_and_an_empty_one_is_refused() {
 fn a_restored_record_does_not_promote_a_copy_that_became_stale_since() {
     for is_forced in [false, true] {
         let mut site = Site::running();
-        let backup = restored(&site.world.state).next().unwrap();
+        let backup = restored(&site.world.state, None).next().unwrap();
         leave_only_a_stale_copy(&mut site);
         site.world.apply(vec![Write::replace(&site.volume("c"), backup)]);
         site.run(10);
@@ -94,7 +94,7 @@ fn a_restored_record_does_not_promote_a_copy_that_became_stale_since() {
 #[test]
 fn a_copy_that_was_built_after_the_backup_can_be_promoted() {
     let mut site = Site::running();
-    let backup = restored(&site.world.state).next().unwrap();
+    let backup = restored(&site.world.state, None).next().unwrap();
     site.operate("c", &move_to("n3", None)).unwrap();
     site.run(6);
     site.off.insert("n1");
