@@ -1,5 +1,5 @@
-//! Image management: pull policy, registry credentials, pull concurrency, the copies of loaded images, and garbage
-//! collection.
+//! Image management: pull policy, registry credentials, pull concurrency, the images that a node keeps for the
+//! cluster, and garbage collection.
 
 mod collect;
 mod copies;
@@ -8,6 +8,7 @@ mod loader;
 mod logins;
 mod manager;
 mod pulls;
+mod standby;
 
 use skiff_api::image::ImageName;
 use skiff_api::k8s_openapi::api::core::v1::Container;
@@ -17,9 +18,10 @@ pub use crate::runtime::LOADED;
 pub use copies::Copies;
 pub use keeper::{Keeper, report};
 pub use loader::Loader;
-pub use logins::{Login, attempts, logins, pull_error_message};
+pub use logins::{Login, Refusal, attempts, logins, pull_error_message, with_logins};
 pub use manager::{ImageManager, ImageManagerDeps, SpaceReclaimer};
 pub use pulls::Pulls;
+pub(crate) use standby::prefetch;
 
 /// `imagePullPolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -186,6 +186,24 @@ pub trait Runtime: Send + Sync + 'static {
         progress: &'a Progress,
     ) -> RuntimeFuture<'a, ImageInfo>;
 
+    /// Asks an image's registry for its digest, and pulls nothing.
+    ///
+    /// # Errors
+    /// [`RuntimeError::Pull`] with the runtime's error message.
+    fn registry_digest<'a>(
+        &'a self,
+        image: &'a str,
+        _credentials: Option<&'a Credentials>,
+    ) -> RuntimeFuture<'a, String> {
+        let message = "this runtime cannot ask a registry".to_owned();
+        Box::pin(async { Err(RuntimeError::Pull { image: image.to_owned(), message }) })
+    }
+
+    /// Gives a pulled image a tag of its own, without which `docker image prune` removes it.
+    fn mark_pulled<'a>(&'a self, _image: &'a ImageInfo) -> RuntimeFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Loads the images of a `docker save` archive and returns their names. Fails if the archive stream fails.
     fn load_images(&self, archive: Archive) -> RuntimeFuture<'_, Vec<String>>;
 

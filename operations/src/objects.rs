@@ -2,6 +2,7 @@
 
 pub mod blocking;
 pub mod delete;
+pub mod image;
 pub mod merge;
 pub mod pods;
 pub mod ready;

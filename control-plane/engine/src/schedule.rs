@@ -26,6 +26,7 @@ mod queue;
 pub(crate) mod rebalance;
 mod reservation;
 mod score;
+pub mod standby;
 mod stopping;
 mod terms;
 mod topology;

@@ -14,9 +14,11 @@ use bytes::Bytes;
 use serde_json::json;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::Record;
+use skiff_api::k8s_openapi::api::core::v1::Secret;
 use skiff_api::{Key, Kind, Object, Reason, Status, protocol};
 use skiff_engine::policy::images::{self, NAMESPACE, PREFIX, RECORDS_MAX};
-use skiff_engine::{State, Write, rbac::Action};
+use skiff_engine::{State, Write, rbac::Action, schedule::standby};
+use skiff_node_contract::images::{Duties, Standby};
 use skiff_store::Store;
 
 use super::volumes::{transfer::Transfer, update};
@@ -68,7 +70,13 @@ async fn filter_needed(
 ) -> Result<Response, ErrorResponse> {
     let query = Query::parse(query.as_deref())?;
     let all = needed(&cluster.store.state());
-    let names = query.all("name").filter(|name| all.contains(&ImageName::parse(name).canonical()));
+    // The containerd store lists a digest under another repository, once the image's tag has moved.
+    let digests: BTreeSet<_> =
+        all.iter().filter_map(|name| ImageName::parse(name).digest).collect();
+    let names = query.all("name").filter(|name| {
+        let name = ImageName::parse(name);
+        name.digest.map_or_else(|| all.contains(&name.canonical()), |own| digests.contains(own))
+    });
     Ok(ok(&json!({"needed": names.into_iter().collect::<Vec<_>>()})))
 }
 
@@ -96,7 +104,25 @@ async fn assignment(
 ) -> Result<Response, ErrorResponse> {
     // The node deletes what is not listed, so a server that is cut off must not answer.
     let state = Box::pin(cluster.store.read()).await.map_err(unavailable)?;
-    Ok(ok(&images::assignment(&state, who.node().unwrap_or_default())))
+    let name = who.node().unwrap_or_default();
+    let node = state.get(&Key::cluster(Kind::Node, name));
+    let services = node.into_iter().flat_map(|node| standby::services(&state, node));
+    let standby = services.map(|service| Standby {
+        logins: service.logins.iter().filter_map(|key| login(&state, key)).collect(),
+        recent: service.recent,
+        older: service.older,
+    });
+    Ok(ok(&Duties { copies: images::assignment(&state, name), standby: standby.collect() }))
+}
+
+/// A Secret's name and registry logins, and nothing else of it.
+fn login(state: &State, key: &Key) -> Option<Secret> {
+    let stored: Secret = serde_json::from_value(state.get(key)?.to_value()).ok()?;
+    let mut data = stored.data?;
+    data.retain(|name, _| matches!(name.as_str(), ".dockerconfigjson" | ".dockercfg"));
+    let mut login = Secret { data: Some(data), ..Secret::default() };
+    login.metadata.name = stored.metadata.name;
+    Some(login)
 }
 
 async fn list(

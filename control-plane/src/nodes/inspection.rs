@@ -92,7 +92,7 @@ async fn image(
     // Clients would retry a 503.
     let (first, others) =
         nodes.split_at_checked(1).ok_or_else(|| *bad_request("no suitable node is ready"))?;
-    if question.pull != Pull::Always {
+    if matches!(question.pull, Pull::Never | Pull::Missing) {
         for group in [first, others] {
             if let Some(found) = find(&cluster, group, &question.image).await {
                 return Ok(ok(&found));

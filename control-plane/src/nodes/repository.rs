@@ -185,7 +185,7 @@ impl Repository {
         let state = self.transfer.store.state();
         let cost = |node: &&skiff_api::Object| {
             let lacking = records.iter().filter(|record| {
-                !skiff_engine::policy::images::has_copy(node, &record.copy_mark())
+                !skiff_engine::policy::images::has_mark(node, &record.copy_mark())
             });
             (node.node().is_some_and(|view| view.disk_pressure), lacking.count())
         };

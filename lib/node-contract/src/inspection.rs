@@ -57,6 +57,8 @@ pub enum Pull {
     Missing,
     /// In any case.
     Always,
+    /// It only asks the registry, whatever it has.
+    Check,
 }
 
 /// A question about an image. It holds passwords.
@@ -90,6 +92,10 @@ pub enum Answer {
     Missing,
     /// The pull has failed, for this reason.
     Failed(String),
+    /// For [`Pull::Check`]: the registry has the image, with this digest.
+    Offered(String),
+    /// For [`Pull::Check`]: the registry says that it lacks the image.
+    Gone,
 }
 
 /// What a node knows of an image.
@@ -98,6 +104,8 @@ pub enum Answer {
 pub struct Facts {
     /// Its digests in the registry of its name. An image that came another way has none.
     pub digests: Vec<String>,
+    /// Its digest, if only the registry can tell whether it came from there. The containerd store gives every image one.
+    pub unconfirmed: Option<String>,
     /// The paths of its `VOLUME`.
     pub volumes: Vec<String>,
 }

@@ -5,6 +5,7 @@ pub mod alias;
 pub mod answer;
 pub mod compose;
 pub mod host;
+pub mod images;
 pub mod inspection;
 pub mod sysctl;
 pub mod ulimit;

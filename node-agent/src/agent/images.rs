@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use skiff_node_contract::images::Standby;
 use tokio::sync::{Notify, watch};
 
 use super::tasks::Agent;
@@ -28,10 +29,12 @@ impl Agent {
         desired: watch::Receiver<Desired>,
         wake: &Arc<Notify>,
     ) -> ImageHandles {
+        let standby = watch::Sender::default();
         let (manager, reclaimer) = ImageManager::new(ImageManagerDeps {
             runtime: Arc::clone(&self.runtime),
             servers: Arc::new(self.client.clone()),
             desired: desired.clone(),
+            standby: standby.subscribe(),
             limits: self.config.disk,
 
             clock: Arc::new(wall_clock),
@@ -40,7 +43,8 @@ impl Agent {
         let (reported, status) = watch::channel(None);
         let has_docker = self.facts.docker.runtime_name == "docker";
         let loader = Loader {
-            copies: has_docker.then(|| self.start_copies(desired, reclaimer.clone(), reported)),
+            copies: has_docker
+                .then(|| self.start_copies(desired, standby, reclaimer.clone(), reported)),
             runtime: Arc::clone(&self.runtime),
             failures: Arc::new(Mutex::new(Failures::default())),
             wake: Arc::clone(wake),
@@ -51,6 +55,7 @@ impl Agent {
     fn start_copies(
         &mut self,
         desired: watch::Receiver<Desired>,
+        standby: watch::Sender<Vec<Standby>>,
         reclaimer: SpaceReclaimer,
         status: watch::Sender<Option<serde_json::Value>>,
     ) -> Arc<Copies> {
@@ -63,6 +68,8 @@ impl Agent {
             reclaimer,
             platform: format!("{}/{}", self.facts.docker.os, self.facts.docker.arch),
             assigned: watch::Sender::default(),
+            standby,
+            unpulled: watch::Sender::default(),
             verified: Default::default(),
             locks: Default::default(),
             changed: Notify::new(),
@@ -75,6 +82,7 @@ impl Agent {
             failing: Default::default(),
         };
         self.spawn_once_accepted(keeper.run());
+        self.tasks.spawn(crate::images::prefetch(Arc::clone(&copies), self.config.disk));
         self.tasks.spawn(crate::images::report(Arc::clone(&copies), status));
         copies
     }

@@ -46,8 +46,8 @@ pub(super) enum Retention {
     Unneeded,
     /// Kept if possible: a rollback may need the image, or a user loaded it manually.
     Preferred,
-    /// Never removed: a container or pod on this machine uses the image, or the image could not be restored after
-    /// removal.
+    /// Never removed: a container or pod on this machine uses the image, a failover needs it, or it could not be
+    /// restored after removal.
     Required,
 }
 
@@ -56,7 +56,7 @@ pub(super) enum Retention {
 pub(super) struct ImageReferences {
     /// Ids of the images used by any container, including containers that Skiff does not manage.
     pub by_containers: BTreeSet<Arc<str>>,
-    /// Canonical names of the images in the specs of the node's pods.
+    /// Canonical names of the images in the specs of the node's pods, and the digests of those that it could get.
     pub by_pods: BTreeSet<String>,
     /// Names of the images that workloads may roll back to.
     pub by_workloads: BTreeSet<String>,
@@ -73,8 +73,13 @@ impl ImageReferences {
         // An uploaded image is replaced once its original name points to a newer image.
         let is_replaced = is_loaded && names().all(|name| name.name == LOADED);
         let is_for_rollback = |name: &String| self.by_workloads.contains(name);
+        // The containerd store lists a digest under another repository, once the image's tag has moved.
+        let is_for_pod = |name: ImageName<'_>| match name.digest {
+            Some(digest) => self.by_pods.iter().any(|other| other.ends_with(digest)),
+            None => self.by_pods.contains(&name.canonical()),
+        };
         if self.by_containers.contains(&image.id)
-            || names().any(|name| self.by_pods.contains(&name.canonical()))
+            || names().any(is_for_pod)
             || !(is_loaded || is_in_registry)
         {
             Retention::Required
@@ -226,11 +231,12 @@ mod tests {
     fn the_users_of_an_image_are_known() {
         let uses = ImageReferences {
             by_containers: [("run").into()].into(),
-            by_pods: ["docker.io/shop/web:2".to_owned()].into(),
+            by_pods: ["docker.io/shop/web:2", "db:15@sha256:34"].map(String::from).into(),
             by_workloads: ["shop/web:1".to_owned()].into(),
         };
         let digest = "shop/web@sha256:12";
-        let cases: [(&str, &str, &[&str], Retention); 8] = [
+        let cases: [(&str, &str, &[&str], Retention); 9] = [
+            ("its tag has moved", "x", &["skiff.io/fetched@sha256:34"], Retention::Required),
             ("a container has it", "run", &["a:1", digest], Retention::Required),
             ("a pod asks for it", "x", &["shop/web:2", digest], Retention::Required),
             ("a workload can go back to it", "x", &["shop/web:1", digest], Retention::Preferred),

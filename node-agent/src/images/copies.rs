@@ -13,6 +13,7 @@ use skiff_api::image::record::{Blob, Digest, MARK_PREFIX, Record, Sources};
 use skiff_api::protocol;
 use skiff_client::{Client, Request};
 use skiff_image::{Chunks, Saved, Store, blocking, chunks, layout, spool};
+use skiff_node_contract::images::Standby;
 use skiff_util::Chain;
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -29,7 +30,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(900);
 /// How many similar images Docker is asked for, to find layers that it has.
 const BASES_MAX: usize = 16;
 
-/// The loaded images of this node.
+/// The images that this node keeps for the cluster.
 pub struct Copies {
     pub(crate) store: Store,
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -39,6 +40,10 @@ pub struct Copies {
     pub(crate) platform: String,
     /// The latest assignment.
     pub(crate) assigned: watch::Sender<Vec<Record>>,
+    /// The services that it could take over, according to that assignment.
+    pub(crate) standby: watch::Sender<Vec<Standby>>,
+    /// Those of their recent images that it cannot get.
+    pub(crate) unpulled: watch::Sender<BTreeSet<String>>,
     /// When each blob was last found intact.
     pub(crate) verified: Mutex<BTreeMap<Digest, Instant>>,
     /// Keeps the pods of one image from fetching it at the same time.

@@ -1,5 +1,5 @@
-//! Keeps this node's copies of loaded images as the servers assign them, and reports them. It never moves a name that
-//! Docker has: a user may just have built that image.
+//! Asks the servers which images this node keeps, keeps its copies of the loaded ones, and reports them. It never moves a
+//! name that Docker has: a user may just have built that image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_api::image::record::{Assignment, Digest, MARK_PREFIX, Record};
+use skiff_api::image::record::{Assignment, Digest, MARK_PREFIX, Record, lack_mark};
 use skiff_api::protocol;
 use skiff_client::Request;
 use skiff_image::Store;
+use skiff_node_contract::images::Duties;
 use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -58,7 +59,11 @@ impl Keeper {
 
     async fn pass(&mut self) -> io::Result<()> {
         let asked = self.copies.client.json(Request::get(protocol::IMAGE_ASSIGNMENT)).await;
-        let Assignment { records, is_complete } = asked.map_err(io::Error::other)?;
+        let Duties { copies: Assignment { records, is_complete }, standby } =
+            asked.map_err(io::Error::other)?;
+        self.copies
+            .standby
+            .send_if_modified(|old| std::mem::replace(old, standby.clone()) != standby);
         self.copies.assigned.send_replace(records.clone());
         let stored = self.copies.on_disk(Store::images).await?;
         let logged = std::mem::take(&mut self.failing);
@@ -142,14 +147,16 @@ pub async fn report(copies: Arc<Copies>, status: watch::Sender<Option<Value>>) {
         }
         // A store that cannot be read has no copies.
         let stored = copies.on_disk(Store::images).await.unwrap_or_default();
-        let listed = Some(listing(&mut in_docker, &stored));
+        let mut marks: Vec<_> = stored.iter().map(Record::copy_mark).collect();
+        marks.extend(copies.unpulled.borrow().iter().filter_map(|image| lack_mark(image)));
+        let listed = Some(listing(&mut in_docker, &marks));
         status.send_if_modified(|old| std::mem::replace(old, listed.clone()) != listed);
         timeout(REPORT_INTERVAL, copies.changed.notified()).await.ok();
     }
 }
 
-/// Docker's largest images, and one entry that names the copies.
-fn listing(in_docker: &mut [ImageSummary], stored: &[Record]) -> Value {
+/// Docker's largest images, and one entry with the marks.
+fn listing(in_docker: &mut [ImageSummary], marks: &[String]) -> Value {
     in_docker.sort_by(|a, b| (b.size_bytes, &b.id).cmp(&(a.size_bytes, &a.id)));
     let entry = |image: &ImageSummary| {
         let names: BTreeSet<_> =
@@ -159,8 +166,8 @@ fn listing(in_docker: &mut [ImageSummary], stored: &[Record]) -> Value {
         (!names.is_empty()).then(|| json!({"names": names, "sizeBytes": image.size_bytes.max(1)}))
     };
     let mut all: Vec<_> = in_docker.iter().filter_map(entry).take(LISTED_MAX).collect();
-    if !stored.is_empty() {
-        all.push(json!({"names": stored.iter().map(Record::copy_mark).collect::<Vec<_>>()}));
+    if !marks.is_empty() {
+        all.push(json!({"names": marks}));
     }
     json!(Some(all).filter(|all| !all.is_empty()))
 }

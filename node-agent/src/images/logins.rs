@@ -1,5 +1,5 @@
 //! Selects registry credentials for an image from its pod's pull secrets, following Kubernetes' rules ("Interpretation
-//! of config.json"). Pure.
+//! of config.json"), and tries them in turn.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -7,10 +7,12 @@ use std::fmt;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::{Engine as _, alphabet};
 use serde_json::Value;
+use skiff_api::fault::{Fault, PullFault};
 use skiff_api::image::{self, ImageName};
+use skiff_api::k8s_openapi::api::core::v1::Secret;
 
 use crate::pod::refs::Data;
-use crate::runtime::Credentials;
+use crate::runtime::{Credentials, RuntimeError};
 
 /// Maximum number of logins to try for one pull, since each attempt can be slow.
 const TRIES_MAX: usize = 16;
@@ -73,6 +75,43 @@ pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)
 pub fn attempts(logins: &[Login]) -> impl Iterator<Item = Option<&Login>> {
     let without = logins.is_empty().then_some(None);
     without.into_iter().chain(logins.iter().map(Some))
+}
+
+/// Why no login has worked.
+pub struct Refusal {
+    /// The registry's errors.
+    pub message: String,
+    /// Whether the registry has said that it lacks the image.
+    pub is_gone: bool,
+}
+
+/// Makes a request about an image with each matching login, until the registry grants one.
+///
+/// # Errors
+/// The outer one is Docker's, and the inner one the registry's.
+pub async fn with_logins<T, F: Future<Output = Result<T, RuntimeError>>>(
+    image: &str,
+    secrets: &[Secret],
+    request: impl Fn(Option<Credentials>) -> F,
+) -> Result<Result<T, Refusal>, RuntimeError> {
+    let named: Vec<_> = secrets.iter().map(named_data).collect();
+    let logins = logins(image, named.iter().map(|(name, data)| (&**name, data)));
+    let (mut refused, mut is_gone) = (Vec::new(), false);
+    for login in attempts(&logins) {
+        match request(login.map(|login| login.credentials.clone())).await {
+            Err(error @ RuntimeError::Pull { .. }) => {
+                is_gone |= error.fault() == Some(Fault::Pull(PullFault::NotFound));
+                refused.push((login, error.to_string()));
+            }
+            other => return other.map(Ok),
+        }
+    }
+    Ok(Err(Refusal { message: pull_error_message(image, &refused, !secrets.is_empty()), is_gone }))
+}
+
+fn named_data(secret: &Secret) -> (String, Data) {
+    let data = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone()));
+    (secret.metadata.name.clone().unwrap_or_default(), data.collect())
 }
 
 /// Formats the message for a failed pull, with the registry's error for each login tried. Also mentions if the pod has

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use skiff_api::Millis;
 use skiff_api::image::ImageName;
+use skiff_node_contract::images::Standby;
 use skiff_util::Chain;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -64,6 +65,8 @@ pub struct ImageManagerDeps {
     pub servers: Arc<dyn Servers>,
     /// The node's pods.
     pub desired: watch::Receiver<Desired>,
+    /// The services that it could take over.
+    pub standby: watch::Receiver<Vec<Standby>>,
     /// The disk usage thresholds.
     pub limits: Thresholds,
 
@@ -217,7 +220,8 @@ impl ImageManager {
     }
 
     async fn uses(&self, inventory: &ImageInventory, desired: &Desired) -> ImageReferences {
-        let by_pods = of_pods(desired);
+        let mut by_pods = of_pods(desired);
+        by_pods.extend(self.deps.standby.borrow().iter().flat_map(|own| &own.recent).cloned());
         let unused = inventory.images.iter().filter(|image| !inventory.used.contains(&image.id));
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
         let by_workloads = match self.deps.servers.needed_images(&names).await {

@@ -165,9 +165,10 @@ async fn create_named(
     docker: &Docker,
     step: RuntimeOperation,
     name: &str,
-    body: ContainerCreateBody,
+    mut body: ContainerCreateBody,
 ) -> Result<String, RuntimeError> {
     let image = &body.image.clone().unwrap_or_default();
+    body.image = Some(image::local_name(docker, image).await?.to_owned());
     let subject = Subject::New { name, image };
     let options = CreateContainerOptionsBuilder::default().name(name).build();
     let create = docker.create_container(Some(options), body);
@@ -361,10 +362,22 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             let pulled = image::pull(&self.docker, image, credentials, progress).await?;
             if self.store().await?.is_containerd {
-                archive::mark(&self.docker, &pulled, image_store::FETCHED).await?;
+                self.mark_pulled(&pulled).await?;
             }
             Ok(pulled)
         })
+    }
+
+    fn registry_digest<'a>(
+        &'a self,
+        image: &'a str,
+        credentials: Option<&'a Credentials>,
+    ) -> RuntimeFuture<'a, String> {
+        Box::pin(image::registry_digest(&self.docker, image, credentials))
+    }
+
+    fn mark_pulled<'a>(&'a self, image: &'a ImageInfo) -> RuntimeFuture<'a, ()> {
+        Box::pin(archive::mark(&self.docker, image, image_store::FETCHED))
     }
 
     fn save_image(&self, image: &str) -> Archive {

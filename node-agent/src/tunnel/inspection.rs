@@ -4,36 +4,37 @@ use std::io;
 use std::sync::Arc;
 
 use skiff_api::image::ImageName;
-use skiff_api::k8s_openapi::api::core::v1::Secret;
 use skiff_node_contract::inspection::{Answer, Facts, Pull, Question};
 
 use super::Tunnel;
 use crate::images::{self, Copies};
-use crate::pod::refs::Data;
-use crate::runtime::{ImageInfo, Progress, RuntimeError};
+use crate::runtime::{Credentials, ImageInfo, RuntimeError};
 use crate::sync::work::anonymous;
 use crate::volumes::anonymous::has_files;
-
-fn named_data(secret: &Secret) -> (String, Data) {
-    let data = secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone()));
-    (secret.metadata.name.clone().unwrap_or_default(), data.collect())
-}
 
 impl Tunnel {
     pub(super) async fn inspect(&self, copies: &Copies, question: Question) -> io::Result<Answer> {
         let image = &question.image;
-        let mut found = None;
-        if question.pull != Pull::Always {
-            if let Some(record) = copies.lacking(image).await.map_err(io::Error::other)? {
-                copies.install(&record).await?;
-            }
-            found = self.runtime.image(image).await.map_err(io::Error::other)?;
+        if matches!(question.pull, Pull::Never | Pull::Missing)
+            && let Some(record) = copies.lacking(image).await.map_err(io::Error::other)?
+        {
+            copies.install(&record).await?;
         }
+        self.answer(copies, &question).await.map_err(io::Error::other)
+    }
+
+    async fn answer(&self, copies: &Copies, question: &Question) -> Result<Answer, RuntimeError> {
+        let image = &question.image;
+        let mut found = match question.pull {
+            Pull::Check => return self.ask_registry(question).await,
+            Pull::Always => None,
+            Pull::Never | Pull::Missing => self.runtime.image(image).await?,
+        };
         if found.is_none() && question.pull != Pull::Never {
             copies.reclaimer.reclaim_for(image).await;
-            match self.pull(&question).await.map_err(io::Error::other)? {
+            match copies.pull(image, &question.logins).await? {
                 Ok(pulled) => found = Some(pulled),
-                Err(why) => return Ok(Answer::Failed(why)),
+                Err(refusal) => return Ok(Answer::Failed(refusal.message)),
             }
         }
         match found {
@@ -42,35 +43,34 @@ impl Tunnel {
         }
     }
 
-    /// Tries each login. The inner error has the registry's refusals.
-    async fn pull(&self, question: &Question) -> Result<Result<ImageInfo, String>, RuntimeError> {
+    async fn ask_registry(&self, question: &Question) -> Result<Answer, RuntimeError> {
         let image = &question.image;
-        let secrets: Vec<_> = question.logins.iter().map(named_data).collect();
-        let logins = images::logins(image, secrets.iter().map(|(name, data)| (&**name, data)));
-        let progress = Progress::default();
-        let mut refused = Vec::new();
-        for login in images::attempts(&logins) {
-            let credentials = login.map(|login| &login.credentials);
-            match self.runtime.pull(image, credentials, &progress).await {
-                Err(error @ RuntimeError::Pull { .. }) => refused.push((login, error.to_string())),
-                other => return other.map(Ok),
-            }
-        }
-        Ok(Err(images::pull_error_message(image, &refused, !secrets.is_empty())))
+        let ask = |login: Option<Credentials>| async move {
+            self.runtime.registry_digest(image, login.as_ref()).await
+        };
+        Ok(match images::with_logins(image, &question.logins, ask).await? {
+            Ok(digest) => Answer::Offered(digest),
+            Err(refusal) if refusal.is_gone => Answer::Gone,
+            Err(refusal) => Answer::Failed(refusal.message),
+        })
     }
 
-    async fn facts_of(&self, image: &str, found: ImageInfo) -> io::Result<Facts> {
-        // Only the list tells a registry's digests from those that the containerd store gives every image.
-        let listed = self.runtime.images().await.map_err(io::Error::other)?.images;
+    async fn facts_of(&self, image: &str, found: ImageInfo) -> Result<Facts, RuntimeError> {
+        // Only the list tells a registry's digests from those that the containerd store gives every image. It has them
+        // under just one of an image's repositories, though.
+        let listed = self.runtime.images().await?.images;
         let own = listed.iter().filter(|image| image.id == found.summary.id);
+        let is_pulled = own.flat_map(|image| &image.names).any(|name| name.contains('@'));
         let wanted = ImageName::parse(image);
-        let digests = own.flat_map(|image| &image.names).filter_map(|name| {
+        let digest = |name: &String| {
             let name = ImageName::parse(name);
             let is_same =
                 name.registry() == wanted.registry() && name.repository() == wanted.repository();
             name.digest.filter(|_| is_same).map(str::to_owned)
-        });
-        Ok(Facts { digests: digests.collect(), volumes: found.volumes })
+        };
+        let mut digests: Vec<_> = found.summary.names.iter().filter_map(digest).collect();
+        let unconfirmed = if is_pulled { None } else { std::mem::take(&mut digests).pop() };
+        Ok(Facts { digests, unconfirmed, volumes: found.volumes })
     }
 
     /// The paths of those anonymous volumes of a pod that hold files and are no claims.

@@ -78,6 +78,10 @@ pub enum DataFailure {
         "nothing was restored: {0} is used by pod {1}, which no controller would replace; delete the pod first"
     )]
     UsedByBarePod(String, String),
+    #[error(
+        "nothing was restored: no node has the image {image} of {workload}, and {why}; `skiff backup restore --use-tags` runs what {tag} means now, which may be another version"
+    )]
+    NoDigest { workload: String, image: String, why: String, tag: String },
     #[error("left out, because {0} is not restored")]
     Blocked(String),
     #[error("its {0} has no ready pod")]

@@ -4,6 +4,7 @@
 mod choose;
 pub mod clone;
 mod confine;
+mod digests;
 mod exchange;
 mod execute;
 mod expect;
@@ -55,6 +56,8 @@ pub struct Options {
     pub map_node: Vec<String>,
     /// The node for all data.
     pub node: Option<String>,
+    /// Whether a workload gets what its image's tag means now, if its digest cannot be had.
+    pub uses_tags: bool,
     /// Whether it changes nothing.
     pub dry_run: bool,
     /// How long it waits for webhooks, and for replaced pods.
@@ -90,6 +93,7 @@ impl Default for Options {
             restarts_pods: false,
             map_node: Vec::new(),
             node: None,
+            uses_tags: false,
             dry_run: false,
             timeout: WAIT,
             takes_newest: false,
@@ -122,6 +126,12 @@ struct RestoreSource {
     backups: Vec<Backup>,
     /// The file of objects.
     list: Value,
+}
+
+impl RestoreSource {
+    fn objects(&self) -> &[Value] {
+        json::items(&self.list, "/items")
+    }
 }
 
 /// The record of an earlier attempt at the same restore, or an empty one.
@@ -193,14 +203,14 @@ async fn restore(
         scope,
         backup: &source.backup,
         backups: &source.backups,
-        objects: json::items(&source.list, "/items"),
+        objects: source.objects(),
         nodes: &nodes.all,
         node_map: &nodes.map,
         is_clone: clone.is_some(),
     }
     .plan();
     plan.warnings.extend(warnings);
-    Box::pin(restore.begin(&source, &plan)).await?;
+    Box::pin(restore.begin(&source, &mut plan)).await?;
     Box::pin(restore.perform(&source.backup, &source.list, &plan)).await?;
     Ok(restore.report)
 }
@@ -259,7 +269,7 @@ impl Restore<'_> {
     }
 
     /// Checks what can be checked before the first change, and records the choices.
-    async fn begin(&mut self, source: &RestoreSource, plan: &Plan<'_>) -> Result<(), Error> {
+    async fn begin(&mut self, source: &RestoreSource, plan: &mut Plan<'_>) -> Result<(), Error> {
         let backup = &source.backup;
         if plan.errors.is_empty() && plan.items.iter().all(|item| item.is_dependency) {
             return Err(DataFailure::NotInBackup(backup.id.clone(), self.scope.describe()).into());
@@ -275,6 +285,7 @@ impl Restore<'_> {
         };
         if self.repository.is_some() {
             self.name_unsaved(source, plan).await?;
+            Box::pin(self.check_digests(source, plan)).await?;
         }
         for item in &plan.items {
             self.check(item, plan).await?;

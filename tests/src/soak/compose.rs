@@ -88,7 +88,8 @@ fn oracle<T>(outcome: Result<T, Failure>) -> T {
 impl<'a> Campaign<'a> {
     fn start(options: &'a Options) -> Self {
         let timeline = Timeline::start(&format!("compose-{}", options.seed));
-        let mut developer = Developer::start(&[], 0);
+        // Two nodes have the containerd store, as a new machine has, and one has the classic store.
+        let mut developer = Developer::start(&[0, 2], 0);
         let images: BTreeSet<_> = options.stacks.iter().flat_map(|stack| stack.images).collect();
         for image in images {
             import_image(&developer, image, 0..HOST);

@@ -12,9 +12,9 @@ const ROOTED_STRING_PATHS: usize = 693;
 /// Searches in an object's text. They may skip work, and must decide nothing.
 const SUBSTRING_SEARCHES: usize = 49;
 /// `Result<_, String>`. Define an error type.
-const STRING_ERRORS: usize = 247;
+const STRING_ERRORS: usize = 246;
 /// `io::Error::other`, whose cause is only text.
-const OTHER_ERRORS: usize = 265;
+const OTHER_ERRORS: usize = 263;
 
 const ROOTS: [&str; 9] =
     ["metadata", "spec", "status", "data", "stringData", "type", "kind", "apiVersion", "items"];

@@ -167,6 +167,9 @@ pub struct BackupRestoreArgs {
     /// Put the claims and pinned pods of one node on another; can be repeated
     #[arg(long, value_name = "OLD=NEW")]
     pub map_node: Vec<String>,
+    /// Where an image's digest can no longer be had, run what its tag means now
+    #[arg(long)]
+    pub use_tags: bool,
     /// Only show what would be restored
     #[arg(long)]
     pub dry_run: bool,

@@ -57,18 +57,19 @@ pub fn ready_nodes(state: &State) -> impl Iterator<Item = &Object> {
     state.list(Kind::Node, None).filter(|node| node.node().is_some_and(|view| view.ready))
 }
 
-/// Whether a node reports the [`Record::copy_mark`] among its images.
+/// Whether a node reports a mark, such as [`Record::copy_mark`], or one that starts so, among its images.
 #[must_use]
-pub fn has_copy(node: &Object, mark: &str) -> bool {
-    let is_listed =
-        |status: NodeStatus| status.images().iter().any(|image| image.names().contains(mark));
+pub fn has_mark(node: &Object, mark: &str) -> bool {
+    let is_listed = |status: NodeStatus| {
+        status.images().iter().any(|image| image.names().iter().any(|name| name.starts_with(mark)))
+    };
     may_contain(node, mark) && is_listed(node.parse_status())
 }
 
 /// The ready nodes that report a copy of an image.
 pub fn holders<'a>(state: &'a State, record: &Record) -> impl Iterator<Item = &'a str> + use<'a> {
     let mark = record.copy_mark();
-    ready_nodes(state).filter(move |node| has_copy(node, &mark)).map(|node| &*node.key().name)
+    ready_nodes(state).filter(move |node| has_mark(node, &mark)).map(|node| &*node.key().name)
 }
 
 /// The images that a node has or must fetch. A node of another platform can keep a copy too.
@@ -79,8 +80,8 @@ pub fn assignment(state: &State, node: &str) -> Assignment {
         let mark = record.copy_mark();
         let lacking = || COPIES - holders(state, record).take(COPIES).count();
         let has_room = |node: &&Object| node.node().is_some_and(|view| !view.disk_pressure);
-        let candidates = ready_nodes(state).filter(has_room).filter(|node| !has_copy(node, &mark));
-        own.is_some_and(|own| has_copy(own, &mark))
+        let candidates = ready_nodes(state).filter(has_room).filter(|node| !has_mark(node, &mark));
+        own.is_some_and(|own| has_mark(own, &mark))
             || candidates.take(lacking()).any(|candidate| &*candidate.key().name == node)
     };
     let all: Vec<_> = objects(state).map(parse).collect();

@@ -61,7 +61,8 @@ pub enum Cause {
     /// Severity: critical.
     ObjectSkipped,
     /// Only one ready node of several, or none, has a [loaded image](images.md#without-a-registry) that a workload
-    /// needs. Severity: warning, critical.
+    /// needs. Or a node that could take a service over cannot pull its [digest](images.md#pinned-images).
+    /// Severity: warning, critical.
     ImageCopiesLow,
     /// The record of a loaded image cannot be read. Severity: warning.
     ImageRecordDamaged,

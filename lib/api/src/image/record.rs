@@ -15,6 +15,8 @@ pub const LAYERS_MAX: usize = 256;
 const NAME_MAX: usize = 384;
 /// The start of the names with which agents mark images.
 pub const MARK_PREFIX: &str = "skiff.io/";
+/// The start of a [`lack_mark`].
+pub const LACK_PREFIX: &str = "skiff.io/lacks:";
 
 const ALGORITHM: &str = "sha256:";
 
@@ -134,6 +136,13 @@ impl Record {
         }
         Ok(())
     }
+}
+
+/// The name in a Node's `status.images` which says that the node cannot get an image, if that is named by its digest.
+#[must_use]
+pub fn lack_mark(image: &str) -> Option<String> {
+    let digest = Digest::try_from(ImageName::parse(image).digest?.to_owned()).ok()?;
+    Some(format!("{LACK_PREFIX}{}", digest.short()))
 }
 
 /// The images of a cluster.

@@ -25,6 +25,8 @@ pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum wait between two progress messages of a pull. It must cover the unpacking of a large layer. A pull has no
 /// total timeout.
 const PULL_IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Timeout for reading one manifest from a registry. A user waits for it.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum length of an image name in bytes: the limit of the reference grammar plus a digest.
 const NAME_MAX: usize = 512;
 
@@ -33,6 +35,24 @@ pub(super) async fn inspect(
     docker: &Docker,
     image: &str,
 ) -> Result<Option<ImageInfo>, RuntimeError> {
+    inspect_named(docker, local_name(docker, image).await?).await
+}
+
+/// The name under which Docker finds an image. The containerd store forgets `NAME@DIGEST` when the tag moves to another
+/// image, but there the digest is also the image's ID.
+pub(super) async fn local_name<'a>(
+    docker: &Docker,
+    image: &'a str,
+) -> Result<&'a str, RuntimeError> {
+    let Some(digest) = ImageName::parse(image).digest else {
+        return Ok(image);
+    };
+    let is_forgotten = inspect_named(docker, image).await?.is_none()
+        && inspect_named(docker, digest).await?.is_some();
+    Ok(if is_forgotten { digest } else { image })
+}
+
+async fn inspect_named(docker: &Docker, image: &str) -> Result<Option<ImageInfo>, RuntimeError> {
     check_name(image)?;
     let call = async {
         match docker.inspect_image(image).await {
@@ -63,14 +83,9 @@ pub(super) async fn pull(
     progress: &Progress,
 ) -> Result<ImageInfo, RuntimeError> {
     check_name(image)?;
-    let failed = |message: String| RuntimeError::Pull { image: image.to_owned(), message };
     let (name, tag) = split(image);
     let options = CreateImageOptionsBuilder::default().from_image(name).tag(tag).build();
-    let docker = match credentials {
-        None => docker.clone(),
-        Some(credentials) => with_credentials(docker, credentials, image)
-            .map_err(|_| failed("cannot encode the registry credentials".to_owned()))?,
-    };
+    let docker = with_credentials(docker, credentials, image)?;
     let mut updates = std::pin::pin!(docker.create_image(Some(options), None, None));
     let mut layers = Layers::default();
     loop {
@@ -80,13 +95,7 @@ pub(super) async fn pull(
                 let (done, total) = layers.sum();
                 progress.set(done, total);
             }
-            Ok(Some(Err(err))) => {
-                let err = classify(RuntimeOperation::PullImage, Subject::Daemon, err);
-                let RuntimeError::Refused { message, .. } = err else {
-                    return Err(err);
-                };
-                return Err(failed(message));
-            }
+            Ok(Some(Err(error))) => return Err(refusal(image, error)),
             Ok(None) => break,
             Err(_) => {
                 let (step, after) = (RuntimeOperation::PullImage, PULL_IDLE_TIMEOUT);
@@ -95,7 +104,34 @@ pub(super) async fn pull(
         }
     }
     let found = inspect(&docker, image).await?;
-    found.ok_or_else(|| failed("the image is missing after the pull completed".to_owned()))
+    found.ok_or_else(|| failed(image, "the image is missing after the pull completed"))
+}
+
+/// The digest that an image has in its registry. A pull cannot tell, because Docker may use a manifest that it has kept.
+pub(super) async fn registry_digest(
+    docker: &Docker,
+    image: &str,
+    credentials: Option<&Credentials>,
+) -> Result<String, RuntimeError> {
+    check_name(image)?;
+    let docker = with_credentials(docker, credentials, image)?;
+    let asked = tokio::time::timeout(REGISTRY_TIMEOUT, docker.inspect_registry_image(image, None));
+    let answer = asked.await.map_err(|_| failed(image, "the registry does not respond"))?;
+    let found = answer.map_err(|error| refusal(image, error))?;
+    found.descriptor.digest.ok_or_else(|| failed(image, "the registry names no digest"))
+}
+
+fn failed(image: &str, message: &str) -> RuntimeError {
+    RuntimeError::Pull { image: image.to_owned(), message: message.to_owned() }
+}
+
+/// What Docker refuses here, the registry has refused.
+fn refusal(image: &str, error: Error) -> RuntimeError {
+    let error = classify(RuntimeOperation::PullImage, Subject::Daemon, error);
+    let RuntimeError::Refused { message, .. } = &error else {
+        return error;
+    };
+    failed(image, message)
 }
 
 /// Download progress per layer: bytes received and total bytes.
@@ -127,16 +163,20 @@ impl Layers {
 /// because `bollard` does not use the URL-safe base64 that Docker expects, so Docker would pull without credentials.
 fn with_credentials(
     docker: &Docker,
-    credentials: &Credentials,
+    credentials: Option<&Credentials>,
     image: &str,
-) -> Result<Docker, http::header::InvalidHeaderValue> {
+) -> Result<Docker, RuntimeError> {
+    let Some(credentials) = credentials else {
+        return Ok(docker.clone());
+    };
     let auth = json!({
         "username": credentials.username,
         "password": credentials.password,
         // The containerd store compares this with the host literally, so a secret's wildcard would not match.
         "serveraddress": ImageName::parse(image).registry(),
     });
-    let mut header = HeaderValue::from_str(&URL_SAFE.encode(auth.to_string()))?;
+    let mut header = HeaderValue::from_str(&URL_SAFE.encode(auth.to_string()))
+        .map_err(|_| failed(image, "cannot encode the registry credentials"))?;
     header.set_sensitive(true);
     Ok(docker.clone().with_request_modifier(move |mut request| {
         request.headers_mut().insert("x-registry-auth", header.clone());

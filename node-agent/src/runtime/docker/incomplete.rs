@@ -2,8 +2,8 @@
 //!
 //! The containerd image store skips downloading a layer if it has already unpacked a differently compressed copy.
 //! Before Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty configuration. With the
-//! image's user missing, a pod that sets only `runAsGroup` would run as root. The user is therefore read from a
-//! container that is created but never started.
+//! image's user missing, a pod that sets only `runAsGroup` would run as root. A release would not know its `VOLUME`.
+//! Both are therefore read from a container that is created but never started.
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -23,7 +23,7 @@ const NAME: &str = "skiff-image-inspection";
 /// Serializes inspections, because they share the container name.
 static IN_USE: Mutex<()> = Mutex::const_new(());
 
-/// The image's id, names, size, user and health check.
+/// The image's id, names, size, user, volumes and health check.
 pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<ImageInspect, Error> {
     let _in_use = IN_USE.lock().await;
     remove(docker, NAME).await?;
@@ -48,6 +48,7 @@ pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<ImageInspect
         size: Some(listed.size),
         config: Some(ImageConfig {
             user: config.user,
+            volumes: config.volumes,
             healthcheck: config.healthcheck,
             shell: config.shell,
             ..ImageConfig::default()

@@ -33,6 +33,7 @@ pub(super) async fn run(
         overwrite: args.overwrite,
         restarts_pods: args.restart_pods,
         map_node: args.map_node.clone(),
+        uses_tags: args.use_tags,
         dry_run: args.dry_run,
         timeout: args.timeout,
         ..Options::default()

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use skiff_api::Millis;
 use skiff_api::image::ImageName;
-use skiff_api::image::record::{Catalog, Delivery, Outcome, Record};
-use skiff_objects::Container;
-use skiff_operations::release::Basis;
+use skiff_api::image::record::{Catalog, Delivery, Entry, Outcome, Record};
+use skiff_api::{Kind, Millis};
+use skiff_client::ListOptions;
+use skiff_objects::{Container, Pod};
+use skiff_operations::release::{Basis, view};
 use skiff_records::release;
 
 use super::docker::{self, LocalImage, is_build_of};
@@ -38,6 +39,8 @@ pub(super) struct Built<'a> {
     images: BTreeMap<String, LocalImage>,
     /// Whether a service keeps the build of an earlier release.
     has_kept: bool,
+    /// The services whose pods stop before their successors start.
+    stopping_first: BTreeSet<String>,
 }
 
 /// The image that a service names in its Compose file.
@@ -72,7 +75,13 @@ pub(super) fn build_order(
 
 impl<'a, 'b> Images<'a, 'b> {
     pub(super) fn new(cluster: &'a Cluster, project: &'b Project, basis: &'b Basis) -> Self {
-        let result = Built { cluster, catalog: None, images: BTreeMap::new(), has_kept: false };
+        let result = Built {
+            cluster,
+            catalog: None,
+            images: BTreeMap::new(),
+            has_kept: false,
+            stopping_first: BTreeSet::new(),
+        };
         Self { cluster, project, basis, result }
     }
 
@@ -116,6 +125,9 @@ impl<'a, 'b> Images<'a, 'b> {
                     self.add(service, &platform, local)?
                 }
             };
+            if !step.unit.objects.first().is_some_and(view::starts_first) {
+                self.result.stopping_first.insert(service.clone());
+            }
             by_tag.insert(ImageName::parse(&build.tag).canonical(), image.clone());
             all.insert(step.unit.name.clone(), image);
         }
@@ -336,31 +348,49 @@ impl Built<'_> {
             .values()
             .sum::<usize>()
             .clamp(1, skiff_engine::policy::images::COPIES_MIN);
-        for local in self.images.values() {
-            match catalog
-                .items
-                .iter()
-                .find(|entry| entry.record.name == local.name && entry.nodes.len() >= copies)
-            {
+        for (service, local) in &self.images {
+            let required = self.nodes_in_need(service).await?;
+            let is_spread = |entry: &&Entry| {
+                entry.record.name == local.name
+                    && entry.nodes.len() >= copies
+                    && required.iter().all(|node| entry.nodes.contains(node))
+            };
+            match catalog.items.iter().find(is_spread) {
                 Some(known) => {
                     print::note(&format!("The cluster already has {}", local.name));
                     images::record(sender.client, &known.record).await?;
                 }
-                None => send(&sender, local).await?,
+                None => send(&sender, local, &required).await?,
             }
         }
         Ok(())
     }
+
+    /// The nodes on which a service would be stopped in vain, if they could not load its new image.
+    async fn nodes_in_need(&self, service: &str) -> Result<Vec<String>, CliError> {
+        if !self.stopping_first.contains(service) {
+            return Ok(Vec::new());
+        }
+        let Cluster { client, namespace, .. } = self.cluster;
+        let own = ListOptions::labels(format!("app={service}"));
+        let pods = client.list::<Pod>(Kind::Pod, Some(namespace), &own).await?.items;
+        let running = pods.iter().filter(|pod| pod.status().phase() == "Running");
+        Ok(running.map(|pod| pod.spec().node_name().to_owned()).collect())
+    }
 }
 
-async fn send(sender: &Sender<'_>, local: &LocalImage) -> Result<(), CliError> {
+async fn send(
+    sender: &Sender<'_>,
+    local: &LocalImage,
+    required: &[String],
+) -> Result<(), CliError> {
     let name = &local.name;
     print::note(&format!("Sending {name}"));
     let pushed = super::push::new_layers(local, sender.known_layers()).await;
     if let Ok(saved) =
         pushed.inspect_err(|error| tracing::debug!(%error, "exporting the whole image"))
     {
-        match deliver(sender, &saved, name).await {
+        match deliver(sender, &saved, name, required).await {
             // The nodes need a layer that was not read.
             Err(CliError::Process { .. }) => {}
             delivered => return delivered,
@@ -370,22 +400,30 @@ async fn send(sender: &Sender<'_>, local: &LocalImage) -> Result<(), CliError> {
     let saved = saved.map_err(|source| {
         CliError::process("cannot read the image that Docker has exported", source)
     })?;
-    deliver(sender, &saved, name).await
+    deliver(sender, &saved, name, required).await
 }
 
 async fn deliver(
     sender: &Sender<'_>,
     saved: &skiff_image::Saved,
     name: &str,
+    required: &[String],
 ) -> Result<(), CliError> {
     for record in saved.records.iter().take(1) {
         let record = Record { name: name.to_owned(), ..record.clone() };
         sender.check_platform(&record)?;
         let deliveries = sender.send(saved, &record).await?;
         for Delivery { node, outcome } in &deliveries.nodes {
-            if let Outcome::Error(why) = outcome {
-                print::warning(&format!("node {node} cannot load {name}: {why}"));
+            let Outcome::Error(why) = outcome else {
+                continue;
+            };
+            let failure = format!("node {node} cannot load {name}: {why}");
+            if required.contains(node) {
+                return Err(CliError::Failed(format!(
+                    "{failure}; nothing was deployed, because its service runs there; repair the node, or run `skiff drain {node}`"
+                )));
             }
+            print::warning(&failure);
         }
         if !images::has_arrived(&deliveries) {
             return Err(CliError::Failed(format!(

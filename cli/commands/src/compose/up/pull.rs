@@ -4,18 +4,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use http::Method;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use skiff_api::image::ImageName;
 use skiff_api::k8s_openapi::api::core::v1::Secret;
-use skiff_api::{Key, Kind, protocol};
-use skiff_client::{ClientError, Request};
+use skiff_api::{Key, Kind, Reason};
+use skiff_client::ClientError;
 use skiff_node_contract::inspection::{Answer, Facts, Pull, Question};
 use skiff_objects::{ConfigMap, ServiceAccount};
-use skiff_operations::objects::write::Reach;
+use skiff_operations::objects::{self, write::Reach};
 use skiff_operations::release::Basis;
 use skiff_operations::release::view::Template;
+use skiff_records::release;
 
 use super::{images, logins};
 use crate::args::{PullArgs, PullPolicy, UpArgs};
@@ -26,6 +26,20 @@ use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::output::error::CliError;
 use crate::output::print;
+
+/// The pauses before a failed pull is repeated. A registry's 429 or 5xx often passes by itself.
+const PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(8)];
+
+/// Why no node has described an image.
+#[derive(Debug, thiserror::Error)]
+enum Unseen {
+    #[error("no node has it, and it is not to be pulled")]
+    Missing,
+    #[error("{0}")]
+    Pull(String),
+    #[error(transparent)]
+    Request(#[from] ClientError),
+}
 
 /// Asks nodes about the images of a project.
 pub(super) struct Inspector<'a> {
@@ -63,7 +77,35 @@ fn follows_a_tag(step: &OrderedService, image: &Image) -> bool {
         && ImageName::parse(images::named(step)).digest.is_none()
 }
 
+/// The name that a service's pods get.
+fn reference(step: &OrderedService, image: &Image) -> String {
+    let name = image.built.as_deref().unwrap_or(images::named(step));
+    image.pinned.as_ref().map_or_else(|| name.to_owned(), |digest| format!("{name}@{digest}"))
+}
+
+/// Whether that name means the same image on every node, now and later.
+fn is_fixed(step: &OrderedService, image: &Image) -> bool {
+    image.built.is_some()
+        || image.digest.is_some()
+        || ImageName::parse(&reference(step, image)).digest.is_some()
+}
+
+fn note_unpinned(step: &OrderedService, image: &Image) {
+    if !is_fixed(step, image) {
+        let (service, name) = (&step.unit.name, images::named(step));
+        let remedy = if policy(step) == Pull::Never { "" } else { "--pull or " };
+        print::note(&format!(
+            "The image of {service} is not pinned to a digest, so each node runs its own {name}; {remedy}`skiff image load` gives all the same one."
+        ));
+    }
+}
+
 impl Inspector<'_> {
+    /// The current release's image for a service.
+    fn released_image(&self, step: &OrderedService) -> Option<&release::Image> {
+        self.basis.inherited()?.images.get(&step.unit.name)
+    }
+
     /// The digest that `skiff compose pull` has recorded for a service's image.
     fn pulled(&self, step: &OrderedService) -> Option<String> {
         let name = record_name(&step.unit.name);
@@ -77,8 +119,7 @@ impl Inspector<'_> {
 
     /// The digest under which the current release has a service's image.
     fn released(&self, step: &OrderedService) -> Option<String> {
-        let image = self.basis.inherited()?.images.get(&step.unit.name)?;
-        let (name, digest) = image.name.split_once('@')?;
+        let (name, digest) = self.released_image(step)?.name.split_once('@')?;
         (name == images::named(step)).then(|| digest.to_owned())
     }
 
@@ -115,83 +156,166 @@ impl Inspector<'_> {
                 Some(PullPolicy::Never) => Pull::Never,
                 None => policy(step),
             };
-            let failure = self.inspect(step, &mut image, known, pull).await?;
-            if let Some(why) = failure {
-                let is_new =
-                    self.basis.inherited().is_none_or(|release| !release.images.contains_key(name));
-                if is_new && step.unit.build.is_some() && !no_build {
+            let is_new = self.released_image(step).is_none();
+            let may_build = is_new && step.unit.build.is_some() && !no_build;
+            let pauses = if may_build || args.dry_run { &[][..] } else { &PAUSES };
+            match self.inspect_patiently(step, &mut image, known, pull, pauses).await {
+                Ok(()) => note_unpinned(step, &image),
+                Err(Unseen::Pull(why)) if may_build => {
                     print::note(&format!("The image of {name} cannot be pulled: {why}"));
                     to_build.insert(name.clone());
                     continue;
                 }
-                let is_required = *asked == Some(PullPolicy::Always) || self.replaces_another(step);
-                if is_required && !args.force {
-                    return Err(CliError::Failed(format!(
-                        "cannot pull the image of {name}: {why}; nothing was deployed"
-                    )));
-                }
-                print::warning(&format!("cannot pull the image of {name}: {why}"));
+                Err(_) if args.dry_run => {}
+                Err(unseen) => self.accept(step, &image, pull, &unseen, up)?,
             }
             known.images.insert(name.clone(), image);
         }
         Ok(to_build)
     }
 
-    /// Whether the service runs now, with an image of another name.
-    fn replaces_another(&self, step: &OrderedService) -> bool {
-        let running = marks::find(&self.basis.live, &[Kind::Deployment], &step.unit.name);
-        let name = Template::of(running).image().name;
-        !running.is_null()
-            && ![&name, name.split('@').next().unwrap_or_default()].contains(&images::named(step))
+    /// Refuses an image that no node has described, unless the current release has the very same one. Without its
+    /// `VOLUME`, a service's data would be in no claim.
+    fn accept(
+        &self,
+        step: &OrderedService,
+        image: &Image,
+        pull: Pull,
+        unseen: &Unseen,
+        up: &UpArgs,
+    ) -> Result<(), CliError> {
+        let name = &step.unit.name;
+        let verb = if matches!(unseen, Unseen::Pull(_)) { "pull" } else { "inspect" };
+        let failure = format!("cannot {verb} the image of {name}: {unseen}");
+        let advice = match (unseen, &image.pinned) {
+            (Unseen::Pull(_), Some(_)) if pull == Pull::Missing => {
+                "; if the registry has lost this digest, --pull deploys what the tag means now"
+            }
+            (Unseen::Missing, _) => "; send it with `skiff image load`",
+            _ => "",
+        };
+        let is_required = match pull {
+            Pull::Always => up.pull == Some(PullPolicy::Always),
+            Pull::Missing => matches!(unseen, Unseen::Pull(_)),
+            Pull::Never | Pull::Check => false,
+        };
+        if !self.is_released(step, image) || (is_required && !up.release.force) {
+            return Err(CliError::Failed(format!("{failure}; nothing was deployed{advice}")));
+        }
+        if pull == Pull::Always || is_required {
+            print::warning(&format!("{failure}; it keeps its image"));
+        }
+        Ok(())
     }
 
-    /// Completes one image. Without an answer it keeps what the current release knows. Returns why a pull has failed.
+    /// Whether the current release has this image, under a name that cannot mean another.
+    fn is_released(&self, step: &OrderedService, image: &Image) -> bool {
+        let name = reference(step, image);
+        let is_same =
+            |released: &release::Image| released.name == name && released.digest == image.digest;
+        is_fixed(step, image) && self.released_image(step).is_some_and(is_same)
+    }
+
+    async fn inspect_patiently(
+        &self,
+        step: &OrderedService,
+        image: &mut Image,
+        known: &Destination,
+        pull: Pull,
+        pauses: &[Duration],
+    ) -> Result<(), Unseen> {
+        for pause in pauses {
+            match self.inspect(step, image, known, pull).await {
+                Err(Unseen::Request(error)) if error.is(Reason::Forbidden) => break,
+                Err(Unseen::Request(_)) if self.is_released(step, image) => break,
+                Err(unseen @ (Unseen::Pull(_) | Unseen::Request(_))) => {
+                    let (name, seconds) = (&step.unit.name, pause.as_secs());
+                    print::note(&format!(
+                        "Trying the image of {name} again in {seconds}s: {unseen}"
+                    ));
+                    tokio::time::sleep(*pause).await;
+                }
+                settled => return settled,
+            }
+        }
+        self.inspect(step, image, known, pull).await
+    }
+
+    /// Completes one image. Without an answer it has what the current release knows.
     async fn inspect(
         &self,
         step: &OrderedService,
         image: &mut Image,
         known: &Destination,
         pull: Pull,
-    ) -> Result<Option<String>, CliError> {
-        let service = &step.unit.name;
-        let released = self.basis.inherited().and_then(|release| release.images.get(service));
-        image.volumes = released.map(|image| image.volumes.clone());
-        let mut name = image.built.as_deref().unwrap_or(images::named(step)).to_owned();
+    ) -> Result<(), Unseen> {
+        image.volumes = self.released_image(step).map(|image| image.volumes.clone());
         let is_pinned = follows_a_tag(step, image);
         image.pinned = self.pulled(step).or(self.released(step)).filter(|_| is_pinned);
-        match &image.pinned {
-            Some(_) if pull == Pull::Always => {}
-            Some(_) if image.pinned == self.released(step) => return Ok(None),
-            Some(digest) => name = format!("{name}@{digest}"),
-            None => {}
+        let name = if is_pinned && pull == Pull::Always {
+            self.newest(step, known).await
+        } else {
+            reference(step, image)
+        };
+        let facts = self.facts(step, &name, known, pull).await?;
+        if is_pinned {
+            image.pinned = self.digest(step, &name, &facts, image.pinned.take(), known).await;
         }
-        match self.ask(step, name, known, pull).await {
-            Ok(Answer::Found(facts)) => {
-                image.pinned = choose(&facts, image.pinned.take()).filter(|_| is_pinned);
-                image.volumes = Some(
-                    facts
-                        .volumes
-                        .into_iter()
-                        .collect::<BTreeSet<_>>()
-                        .into_iter()
-                        .collect::<Vec<_>>(),
-                );
-            }
-            Ok(Answer::Failed(why)) => return Ok(Some(why)),
-            Ok(Answer::Missing) => {}
-            Err(error) if pull == Pull::Always => return Ok(Some(error.to_string())),
-            Err(error) if error.is(skiff_api::Reason::Forbidden) => {}
-            Err(error) => print::warning(&format!(
-                "cannot inspect the image of {service}, so a new VOLUME in it is not kept: {error}"
-            )),
+        let volumes: BTreeSet<_> = facts.volumes.into_iter().collect();
+        image.volumes = Some(volumes.into_iter().collect());
+        Ok(())
+    }
+
+    /// The name by which a service's newest image is pulled. If its pods name only the tag, that must stay where it is:
+    /// they would start with the new image after a crash, or when the release is taken back.
+    async fn newest(&self, step: &OrderedService, known: &Destination) -> String {
+        let tag = images::named(step);
+        if self.released_image(step).is_some_and(|image| image.name == tag)
+            && let Ok(Answer::Offered(digest)) = self.ask(step, tag, known, Pull::Check).await
+        {
+            return format!("{tag}@{digest}");
         }
-        Ok(None)
+        tag.to_owned()
+    }
+
+    /// The digest in its registry of the image that a node has under `name`. An image may have several, and keeping the
+    /// `former` one restarts nothing.
+    async fn digest(
+        &self,
+        step: &OrderedService,
+        name: &str,
+        facts: &Facts,
+        former: Option<String>,
+        known: &Destination,
+    ) -> Option<String> {
+        let asked = ImageName::parse(name).digest.map(str::to_owned);
+        let kept = former.filter(|digest| facts.digests.contains(digest));
+        if let Some(digest) = asked.or(kept).or(facts.digests.iter().min().cloned()) {
+            return Some(digest);
+        }
+        let digest = facts.unconfirmed.clone()?;
+        let answer = self.ask(step, &format!("{name}@{digest}"), known, Pull::Check).await;
+        matches!(answer, Ok(Answer::Offered(_))).then_some(digest)
+    }
+
+    async fn facts(
+        &self,
+        step: &OrderedService,
+        name: &str,
+        known: &Destination,
+        pull: Pull,
+    ) -> Result<Facts, Unseen> {
+        match self.ask(step, name, known, pull).await? {
+            Answer::Found(facts) => Ok(facts),
+            Answer::Failed(why) => Err(Unseen::Pull(why)),
+            Answer::Missing | Answer::Gone | Answer::Offered(_) => Err(Unseen::Missing),
+        }
     }
 
     async fn ask(
         &self,
         step: &OrderedService,
-        image: String,
+        image: &str,
         known: &Destination,
         pull: Pull,
     ) -> Result<Answer, ClientError> {
@@ -199,18 +323,15 @@ impl Inspector<'_> {
         let question = Question {
             logins: match pull {
                 Pull::Never => Vec::new(),
-                Pull::Missing | Pull::Always => self.logins_for(&image, known).await,
+                Pull::Missing | Pull::Always | Pull::Check => self.logins_for(image, known).await,
             },
-            image,
+            image: image.to_owned(),
             pull,
             service: step.unit.name.clone(),
             arch: workload.and_then(super::platform::architecture).map(str::to_owned),
         };
-        let request = Request::new(Method::POST, protocol::IMAGE_INSPECT);
-        let request = request.query("namespace", &self.cluster.namespace);
-        let mut request = request.json("application/json", &question)?;
-        request.timeout = self.timeout;
-        self.cluster.client.json(request).await
+        let Cluster { client, namespace, .. } = self.cluster;
+        objects::image::ask(client, namespace, &question, self.timeout).await
     }
 
     /// The pull secrets that the service's pods get: the project's, or else those of the default ServiceAccount.
@@ -233,11 +354,6 @@ impl Inspector<'_> {
         }
         secrets
     }
-}
-
-/// One of an image's digests. An image may have several, and keeping the `former` one restarts nothing.
-fn choose(facts: &Facts, former: Option<String>) -> Option<String> {
-    former.filter(|digest| facts.digests.contains(digest)).or(facts.digests.iter().min().cloned())
 }
 
 /// Runs `skiff compose pull`.
@@ -297,11 +413,11 @@ impl Inspector<'_> {
         step: &OrderedService,
         known: &Destination,
     ) -> Result<Option<String>, CliError> {
-        let name = images::named(step);
-        match self.ask(step, name.to_owned(), known, Pull::Always).await? {
-            Answer::Found(facts) => Ok(choose(&facts, self.released(step))),
-            Answer::Failed(why) => Err(CliError::Failed(format!("cannot pull {name}: {why}"))),
-            Answer::Missing => Err(CliError::Failed(format!("no node has pulled {name}"))),
-        }
+        let failed = |unseen: Unseen| {
+            CliError::Failed(format!("cannot pull {}: {unseen}", images::named(step)))
+        };
+        let name = self.newest(step, known).await;
+        let facts = self.facts(step, &name, known, Pull::Always).await.map_err(failed)?;
+        Ok(self.digest(step, &name, &facts, self.released(step), known).await)
     }
 }

@@ -1,16 +1,17 @@
-//! Findings about loaded images that are lost, or would be with one node.
+//! Findings about loaded images that are lost, or would be with one node, and about pulled ones that a node cannot get.
 
 use std::cell::LazyCell;
 
 use skiff_api::Object;
 use skiff_api::finding::{Cause, Finding, Severity};
-use skiff_api::image::record::Record;
+use skiff_api::image::record::{LACK_PREFIX, Record, lack_mark};
 use skiff_engine::State;
 use skiff_engine::kinds::pod_template;
 use skiff_engine::policy::images::{self, COPIES_MIN};
+use skiff_engine::schedule::standby;
 
 use crate::problem::warning;
-use crate::text::command;
+use crate::text::{command, listed};
 
 pub(super) fn find(state: &State) -> Vec<Finding> {
     let needed = LazyCell::new(|| images::needed(state, pod_template));
@@ -23,7 +24,27 @@ pub(super) fn find(state: &State) -> Vec<Finding> {
         let is_at_risk = holders.len() < wanted && needed.contains(&record.canonical());
         is_at_risk.then(|| too_few(object, &record, holders.first().copied()))
     };
-    images::objects(state).filter_map(examine).collect()
+    let unpulled = images::ready_nodes(state).filter_map(|node| unpulled(state, node));
+    images::objects(state).filter_map(examine).chain(unpulled).collect()
+}
+
+/// A node that would get a service's pod, and could not start it.
+fn unpulled(state: &State, node: &Object) -> Option<Finding> {
+    if !images::has_mark(node, LACK_PREFIX) {
+        return None;
+    }
+    let describe = |service: standby::Service| {
+        let (image, key) = (service.current?, service.workload);
+        let is_lacking = images::has_mark(node, &lack_mark(&image)?);
+        is_lacking.then(|| format!("{image} of {}/{}", key.namespace, key.name))
+    };
+    let lacking: Vec<_> = standby::services(state, node).into_iter().filter_map(describe).collect();
+    let name = &node.key().name;
+    let evidence =
+        format!("Node {name} cannot take over, because it cannot pull {}.", listed(&lacking));
+    let remedy = "Its agent's log has the cause. If the registry has lost the digest, `skiff compose up --pull` deploys what the tag means now. `--with-registry-auth` renews a login.";
+    (!lacking.is_empty())
+        .then(|| warning(Cause::ImageCopiesLow, node.key().into(), &evidence, remedy.to_owned()))
 }
 
 fn damaged(object: &Object) -> Finding {

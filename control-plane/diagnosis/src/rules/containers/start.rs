@@ -5,7 +5,9 @@ use serde_json::Value;
 use skiff_api::Kind;
 use skiff_api::fault::{Fault, PullFault, StartFault};
 use skiff_api::finding::Cause;
+use skiff_api::image::ImageName;
 use skiff_api::json::{at, entries, text, texts};
+use skiff_engine::policy::release::COMPOSE_PROJECT;
 use skiff_objects::{Parse as _, Secret};
 
 use super::Container;
@@ -57,6 +59,9 @@ impl Container<'_> {
             }
             ("InvalidImageName", _) => (": that is not a valid name", "Correct the name"),
             (_, PullFault::WrongPlatform) => return self.wrong_architecture().seen(message),
+            (_, PullFault::NotFound) if ImageName::parse(self.spec.image()).digest.is_some() => {
+                return self.lost_digest().seen(format!("{reason}: {message}"));
+            }
             (_, PullFault::NotFound) => {
                 (": the registry has no such name or tag", "Push the image, or correct its name")
             }
@@ -70,14 +75,7 @@ impl Container<'_> {
             (_, PullFault::Unreachable) => (": its node cannot reach the registry", load),
             (_, PullFault::Other) => ("", load),
         };
-        let general = || {
-            self.at(
-                Cause::ImagePullFailing,
-                "/image",
-                &format!("cannot pull its image {}{why}", self.spec.image()),
-            )
-            .fix(self.pod.advise(advice))
-        };
+        let general = || self.cannot_pull(why).fix(self.pod.advise(advice));
         let of_secret = self.pull_secret();
         let problem = match self.needless_pull() {
             Some(problem) => problem,
@@ -85,6 +83,20 @@ impl Container<'_> {
             None => general().seen_all(of_secret.map(|problem| problem.summary)),
         };
         problem.seen(format!("{reason}: {message}"))
+    }
+
+    fn cannot_pull(&self, why: &str) -> Problem {
+        let what = format!("cannot pull its image {}{why}", self.spec.image());
+        self.at(Cause::ImagePullFailing, "/image", &what)
+    }
+
+    /// Some registries drop an image once its tag has moved to another.
+    fn lost_digest(&self) -> Problem {
+        let problem = self.cannot_pull(": the registry does not have this digest");
+        if self.pod.source.meta().labels.get(COMPOSE_PROJECT).is_none() {
+            return problem.fix(self.pod.advise("Push that image again, or name another digest"));
+        }
+        problem.fix("Deploy what its tag means now with `skiff compose up --pull`, or push that image again.")
     }
 
     /// An image that was loaded onto the node, and is pulled all the same.

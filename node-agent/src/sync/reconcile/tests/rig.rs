@@ -273,6 +273,7 @@ impl Rig {
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
             desired: self.servers.desired.subscribe(),
+            standby: tokio::sync::watch::channel(Vec::new()).1,
             limits: Thresholds::default(),
 
             clock: Arc::clone(&self.clock),
