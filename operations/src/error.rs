@@ -276,17 +276,18 @@ impl LeftBehind {
     }
 
     fn remedy(&self) -> String {
-        let name = name_of(&self.before);
         if self.is_rollback {
-            "--force leaves that data behind".to_owned()
-        } else if self.volume.is_empty() {
-            format!("keep that mount as it is, or go on without it with `--leave-data {name}`")
-        } else {
-            format!(
-                "keep the volume with `name: {}` where it is, or go on without it with `--leave-data {name}`",
-                self.volume
-            )
+            return "--force leaves that data behind".to_owned();
         }
+        let source = match self.volume.as_str() {
+            "" => "that data".to_owned(),
+            volume => format!("that data, which is the volume with `name: {volume}`,"),
+        };
+        format!(
+            "keep {source} at {}, or confirm the change with `--leave-data {}`",
+            self.mount.display(),
+            name_of(&self.before)
+        )
     }
 }
 

@@ -6,14 +6,14 @@ use skiff_api::{Kind, Reason, json, protocol, replicas};
 use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::plan::Plan;
 use skiff_engine::policy::network::replica_count;
-use skiff_objects::{AnyObject as _, Pod};
-use skiff_records::release::{Release, Source};
+use skiff_objects::{AnyObject as _, CronJob, Pod};
+use skiff_records::release::{Release, STOPPED, Source};
 
 use super::basis::Basis;
 use super::project::Project;
 use super::target::{Service, Target};
 use super::writers::Comparison;
-use super::{Stored, find};
+use super::{Stored, find, view};
 use crate::objects::with_retries;
 use crate::objects::write::{Desired, Reach};
 use crate::{Error, Progress, Refusal};
@@ -180,7 +180,12 @@ impl Project {
         others.retain(|(key, object)| {
             let has_owner = !object.metadata().owner_references().is_empty();
             let is_passing = key.kind == Kind::Pod && (has_owner || Pod::of(object).has_ended());
-            !is_passing && find(own, key).is_none()
+            // That is how a clone or a copy of a namespace keeps a workload from the original's data.
+            let is_disabled = (view::replicas(object) == Some(0)
+                || CronJob::of(object).spec().suspend())
+                && *key.namespace != *self.namespace
+                && !object.metadata().annotations().has(STOPPED);
+            !is_passing && !is_disabled && find(own, key).is_none()
         });
         Ok(others)
     }

@@ -281,14 +281,19 @@ impl<'a> Comparison<'a> {
         match claim(&self.basis.live, name) {
             Some(claim) => !anonymous::is_empty(claim),
             // A running service may have another project's claim.
-            None => find(&self.basis.live, &user.key).is_some(),
+            None => self.exists(user),
         }
+    }
+
+    /// Whether a service is deployed. After `down`, another project may have begun to write its data.
+    fn exists(&self, user: &User) -> bool {
+        find(&self.basis.live, &user.key).is_some()
     }
 
     /// The directories that a service begins to write.
     fn new_writes(&self) -> impl Iterator<Item = (&User, &Data, &Directory)> {
         self.after.iter().flat_map(move |(name, user)| {
-            let former = self.before.get(name);
+            let former = self.before.get(name).filter(|former| self.exists(former));
             user.written()
                 .filter(move |(_, directory)| former.is_none_or(|own| !own.writes(directory)))
                 .filter(move |(data, _)| !self.target.may_share(data))
@@ -296,14 +301,15 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    /// Those of them that exist, and that no service of the project has written.
+    /// Those of them that exist, and that no service of the project writes now.
     fn foreign_writes(&self) -> impl Iterator<Item = (&User, &Data, &Directory)> {
         self.new_writes().filter(move |(_, _, directory)| {
             let is_created = self.target.shared.iter().any(|wanted| {
                 wanted.key.kind == Kind::PersistentVolumeClaim
                     && directory.claim.as_deref() == Some(&*wanted.key.name)
             });
-            !is_created && self.before.values().all(|own| !own.writes(directory))
+            !is_created
+                && self.before.values().all(|own| !self.exists(own) || !own.writes(directory))
         })
     }
 
@@ -320,9 +326,7 @@ impl<'a> Comparison<'a> {
 
     /// Refuses a second writer beside a service that the file no longer names, or beside one of `others`.
     pub(super) fn check_writers(&self, others: &[Stored]) -> Result<(), Refusal> {
-        let stays = |user: &&User| {
-            find(&self.basis.live, &user.key).is_some() && !self.target.leaving.contains(&user.key)
-        };
+        let stays = |user: &&User| self.exists(user) && !self.target.leaving.contains(&user.key);
         for (user, data, directory) in self.new_writes() {
             let mut orphans = self.departed().filter(stays);
             if let Some(orphan) = orphans.find(|orphan| user.conflicts_with(orphan, directory)) {

@@ -59,7 +59,7 @@ fn data_keeps_its_user_and_gets_no_second_writer() {
     #[rustfmt::skip]
     let rows = [
         ("unchanged", "db=a:/d", "db=a:/d", "", ""),
-        ("another volume", "db=a:/d", "db=new:/d", "", "it would get the claim new there; keep the volume with `name: shop_a`"),
+        ("another volume", "db=a:/d", "db=new:/d", "", "it would get the claim new there; keep that data, which is the volume with `name: shop_a`, at /d"),
         ("on purpose", "db=a:/d", "db=new:/d", "leave", ""),
         ("after down", "db=a:/d", "db=new:/d", "down", "--leave-data a"),
         ("after down --volumes", "db=gone:/d", "db=new:/d", "down", ""),
@@ -98,6 +98,7 @@ fn data_keeps_its_user_and_gets_no_second_writer() {
         ("its host path", "", "pg=/theirs/pg:/d", "", "--share-data /theirs/pg"),
         ("reads beside it", "", "pg=theirs:/d:ro", "", ""),
         ("shares on purpose", "", "pg=theirs:/d", "share", ""),
+        ("another has begun during down", "db=theirs:/d", "db=theirs:/d", "down", "--share-data theirs"),
         ("has shared before", "db=theirs:/d", "pg=theirs:/d", "remove", ""),
     ];
     let others = stored("other=theirs:/d,/theirs:/e,/var/run/docker.sock:/s");

@@ -20,11 +20,15 @@ fn a_directory_keeps_its_files_through_an_import_a_rename_and_another_checkout()
     let script = r#"mkdir -p conf/sites data ~/old/data/public; echo site >'conf/sites/a b'; echo local >data/rows
         echo row >~/old/data/rows; echo page >~/old/data/public/page
         fails 'skiff compose import ./data' skiff compose up; rm -r data
-        docker -H $docker_of_node create -v ~/old/data:/data --label=com.docker.compose.{project=app,service=db,oneoff=False,container-number=1} \
-            $(sed -n 's/^  image: //p' compose.yaml) true
+        docker -H $docker_of_node create -v ~/old/data:/data -v ~/old/data/rows:/rows --label=com.docker.compose.{project=app,service=db,oneoff=False,container-number=1} \
+            $(sed -n 's/^  image: //p' compose.yaml) sleep 999
         fails 'Docker on node n0 has data of this project' skiff compose up
         fails 'skiff compose import ./data' on_node skiff compose up
+        echo 'services: {db: {volumes: [./rows:/rows]}}' >file.yaml
+        fails 'single file' env DOCKER_HOST=$docker_of_node skiff compose -f compose.yaml -f file.yaml import ./rows
         says 'imported from the directory' env DOCKER_HOST=$docker_of_node skiff compose import ./data
+        old_id=$(docker -H $docker_of_node ps -aq --filter label=com.docker.compose.project)
+        docker -H $docker_of_node start $old_id; fails 'may be out of date' skiff compose up; docker -H $docker_of_node rm -f $old_id
         skiff compose up
         same "$(inside db 'cat /data/rows'; inside web 'cat /public/page /conf/sites/*')" $'row\npage\nsite'
 

@@ -9,6 +9,7 @@ use super::files::{PathEntry, normalize_path};
 use super::mount::{Mount, MountSource};
 use super::volumes::Volumes;
 use super::{Context, Draft, anonymous};
+use crate::output::print::quote;
 
 /// What an SQLite database begins with.
 const SQLITE: &[u8] = b"SQLite format 3\0";
@@ -226,7 +227,7 @@ impl Binds {
         };
         if let Some(path) = known.claims.iter().find(is_around) {
             if !found.is_empty() && !known.is_import {
-                request.warn(format!("{path} is a claim, so the files that are here are not sent"));
+                request.warn_of_claim(path);
             }
             return Some(self.claim(path, &request, None));
         }
@@ -237,9 +238,13 @@ impl Binds {
         }
         let recorded = known.host_paths.iter().find(|(path, _)| is_around(path));
         let recorded = recorded.map(|(path, host_path)| (path.clone(), host_path.clone()));
-        if let Some((path, host_path)) =
-            recorded.or_else(|| Some((root.path.clone(), self.deployed_at(&request, known)?)))
-        {
+        let decided =
+            recorded.or_else(|| Some((root.path.clone(), self.deployed_at(&request, known)?)));
+        // As under Docker, the directory follows a checkout that has moved on the node.
+        let has_moved = |host_path: &str| {
+            known.is_on_node && !found.is_empty() && Found::at(host_path, context) == Found::Nothing
+        };
+        if let Some((path, host_path)) = decided.filter(|(_, host_path)| !has_moved(host_path)) {
             if known.is_import && !found.is_file() {
                 return Some(self.claim(&path, &request, Some(host_path)));
             }
@@ -278,10 +283,7 @@ impl Binds {
     /// Decides about a new path that the node does not have.
     fn elsewhere(&mut self, request: Request<'_>, found: Found) -> Option<Source> {
         let path = &request.root.path;
-        let import = format!(
-            "`skiff compose import {}` copies it into a claim",
-            crate::output::print::quote(path)
-        );
+        let import = format!("`skiff compose import {}` copies it into a claim", quote(path));
         match (&request.copy, found) {
             (None, _) if found.is_empty() => Some(self.claim(path, &request, None)),
             (Some(_), _) if found.is_empty() => {
@@ -392,6 +394,15 @@ struct Request<'a> {
 impl Request<'_> {
     fn warn(&self, text: String) {
         self.mount.item.warn(text);
+    }
+
+    fn warn_of_claim(&self, path: &str) {
+        // A developer's files must not be offered in place of what production has written.
+        let advice = match self.copy {
+            Some(_) => format!("; `skiff compose import --replace {}` sends them", quote(path)),
+            None => String::new(),
+        };
+        self.warn(format!("{path} is a claim, so the files that are here are not sent{advice}"));
     }
 
     /// An import goes on, because it needs only the directories.

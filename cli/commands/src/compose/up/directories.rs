@@ -44,14 +44,7 @@ impl Moves<'_> {
             let volumes = spec.iter().flat_map(|spec| spec.volumes());
             let is_moved =
                 |path: &&str| self.claims.keys().any(|moved| Path::new(path).starts_with(moved));
-            // A clone's services are stopped, and never get the original's directories.
-            let is_stopped = key.namespace != cluster.namespace.as_str().into()
-                && skiff_objects::Workload::of(&workload).spec().replicas_opt() == Some(0);
-            if let Some(path) = volumes
-                .map(|volume| volume.host_path().path())
-                .find(is_moved)
-                .filter(|_| !is_stopped)
-            {
+            if let Some(path) = volumes.map(|volume| volume.host_path().path()).find(is_moved) {
                 return Err(CliError::Usage(format!(
                     "{path} moves into a claim, but {} of another project mounts it too; take that project down first, and up again afterwards",
                     key.name

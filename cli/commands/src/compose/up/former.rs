@@ -114,7 +114,8 @@ pub(super) async fn check(
 ) -> Result<(), CliError> {
     let uses = Uses::of(conversion, known);
     let has_empty_claims = !uses.empty_claims.is_empty() && !known.starts_empty;
-    if !has_empty_claims && uses.host_paths.is_empty() {
+    let has_imports = !uses.filled_claims.is_empty() && !known.starts_empty;
+    if !has_empty_claims && !has_imports && uses.host_paths.is_empty() {
         return Ok(());
     }
     let request = Request::get(protocol::VOLUMES_COMPOSE).query("project", &project.name);
@@ -125,10 +126,15 @@ pub(super) async fn check(
         };
     for (node, found) in &on_nodes {
         if let Some(service) =
-            uses.running_beside(found).filter(|_| known.node.as_ref() == Some(node))
+            running_at(found, &uses.host_paths).filter(|_| known.node.as_ref() == Some(node))
         {
             return Err(CliError::Usage(format!(
                 "{service} still runs under Docker Compose on node {node}, and both would write the same directory; run `docker compose stop` there first"
+            )));
+        }
+        if let Some(service) = running_at(found, &uses.filled_claims).filter(|_| has_imports) {
+            return Err(CliError::Usage(format!(
+                "{service} runs under Docker Compose on node {node}, so its imported data may be out of date; run `docker compose stop` there and `skiff compose import --replace`, or pass --start-empty to go on with the claims as they are"
             )));
         }
         if has_empty_claims {
@@ -163,6 +169,7 @@ struct EmptyClaim {
 struct Uses {
     /// By the name with which `import` selects each.
     empty_claims: BTreeMap<String, EmptyClaim>,
+    filled_claims: BTreeSet<Place>,
     host_paths: BTreeSet<Place>,
 }
 
@@ -195,6 +202,8 @@ impl Uses {
                     uses.empty_claims.get_mut(volume.persistent_volume_claim().claim_name())
                 {
                     claim.places.insert(place);
+                } else if volume.has_persistent_volume_claim() {
+                    uses.filled_claims.insert(place);
                 } else if !mount.read_only() && is_data_path(volume.host_path().path().as_ref()) {
                     uses.host_paths.insert(place);
                 }
@@ -215,12 +224,6 @@ impl Uses {
             }
         }
         uses
-    }
-
-    /// A service of Docker Compose that runs on one of the host paths.
-    fn running_beside<'a>(&self, found: &'a DockerProject) -> Option<&'a str> {
-        let mut running = found.mounts.iter().filter(|mount| mount.is_running);
-        Some(&running.find(|mount| self.host_paths.contains(&place(mount)))?.service)
     }
 
     /// `docker` says which one it is, and `prefix` how a command reaches it.
@@ -252,4 +255,10 @@ impl Uses {
 
 fn place(mount: &DockerMount) -> Place {
     (text::name(&mount.service), mount.target.clone())
+}
+
+/// A service of Docker Compose that runs with a mount at one of these places.
+fn running_at<'a>(found: &'a DockerProject, places: &BTreeSet<Place>) -> Option<&'a str> {
+    let mut running = found.mounts.iter().filter(|mount| mount.is_running);
+    Some(&running.find(|mount| places.contains(&place(mount)))?.service)
 }

@@ -87,6 +87,10 @@ pub fn pack(
     to: impl Write,
     consistency: impl FnOnce() -> Consistency,
 ) -> io::Result<()> {
+    if !dir.metadata()?.is_dir() {
+        let advice = "it is a single file; move it into a directory, and mount that";
+        return Err(io::Error::new(io::ErrorKind::NotADirectory, advice));
+    }
     let root = Entry::root(dir)?;
     let mut packer = Packer::begin(&root.node()?, now, to)?;
     root.walk(&mut |entry| {

@@ -132,7 +132,9 @@ pub(super) async fn find(
 fn lack(claim: &Value) -> String {
     match json::annotation(claim, DIRECTORY) {
         "" => format!("Docker has no volume {}", json::annotation(claim, VOLUME)),
-        path => format!("no container of the project mounts {path}, and it has no files here"),
+        path => format!(
+            "no container of the project mounts {path}, and it has no files here (after `down`, run `docker compose create` where the data is)"
+        ),
     }
 }
 
@@ -182,9 +184,14 @@ async fn users(source: &Source, containers: &Containers) -> Result<Hostnames, Cl
     let own: Vec<_> = containers.iter().filter(|(_, container)| mounts(container)).collect();
     let (Source::Volume(name) | Source::Directory(name)) = source;
     let running = words(&["ps", "--quiet", &format!("--filter=volume={name}")]).await?;
-    if !running.is_empty() || own.iter().any(|(_, container)| container.state.running) {
+    let service = own
+        .iter()
+        .find(|(_, container)| container.state.running)
+        .map(|(service, _)| service.as_str());
+    if !running.is_empty() || service.is_some() {
+        let user = service.unwrap_or("a container");
         return Err(CliError::Usage(format!(
-            "a running container uses {source}; run `docker compose stop` first"
+            "{user} still runs, and uses {source}; run `docker compose stop` first"
         )));
     }
     Ok(own
