@@ -179,6 +179,8 @@ pub enum ReleaseData {
     },
     /// Returns whether the data that the pod with this name writes is known to be as the pod has found it.
     IsUntouched(String),
+    /// Returns whether the claim with this name is known to have no files at this moment.
+    IsEmpty(String),
     /// Deletes all points.
     Purge,
     /// Clones the namespace for a rehearsal, and returns a [`Rehearsal`].

@@ -2,9 +2,12 @@
 
 use http::Method;
 use serde_json::Value;
+use skiff_api::exclusive::Data;
 use skiff_api::{Kind, Reason, json, protocol, replicas};
+use skiff_backup::wire::ReleaseData;
 use skiff_client::{ListOptions, Request};
 use skiff_diagnosis::plan::Plan;
+use skiff_engine::policy::anonymous;
 use skiff_engine::policy::network::replica_count;
 use skiff_objects::{AnyObject as _, CronJob, Pod};
 use skiff_records::release::{Release, STOPPED, Source};
@@ -148,15 +151,26 @@ impl Project {
         target: &Target,
         force: bool,
     ) -> Result<(), Error> {
-        let comparison = Comparison::new(basis, target);
-        if !force {
-            comparison.check_data()?;
+        let mut comparison = Comparison::new(basis, target);
+        while !force && let Err(loss) = comparison.check_data() {
+            match &loss.before {
+                Data::Claim(name) if self.is_empty(basis, name).await => {
+                    comparison.note_empty(name)
+                }
+                _ => return Err(Refusal::DataLeftBehind(loss).into()),
+            }
         }
         let mut others = Vec::new();
         if comparison.may_concern_others() {
             others = self.other_workloads(&basis.live).await?;
         }
         Ok(comparison.check_writers(&others)?)
+    }
+
+    /// Whether an anonymous claim has no files, also none of the last seconds. If that is unknown, it may have some.
+    async fn is_empty(&self, basis: &Basis, claim: &str) -> bool {
+        view::claim(&basis.live, claim).is_some_and(anonymous::is_empty)
+            && self.on_server(&ReleaseData::IsEmpty(claim.to_owned())).await.unwrap_or(false)
     }
 
     /// The workloads besides `own` that may start a pod, as far as the caller may see them.

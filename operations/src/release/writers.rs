@@ -1,7 +1,7 @@
 //! Compares who writes which data before and after a release. It follows the data, so that another name for a service,
 //! a volume or a path passes by nothing. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -10,7 +10,6 @@ use skiff_api::finding::Reference;
 use skiff_api::image::ImageName;
 use skiff_api::json::annotation;
 use skiff_api::{Key, Kind};
-use skiff_engine::policy::anonymous;
 use skiff_objects::{AnyObject as _, Pod, Volume, VolumeMount};
 
 use super::basis::Basis;
@@ -183,6 +182,8 @@ pub(super) struct Comparison<'a> {
     target: &'a Target,
     before: BTreeMap<String, User>,
     after: BTreeMap<String, User>,
+    /// The claims that were seen to have no files.
+    empty: BTreeSet<String>,
 }
 
 impl<'a> Comparison<'a> {
@@ -195,7 +196,12 @@ impl<'a> Comparison<'a> {
         });
         let after = target.services.iter().filter_map(User::wanted);
         let after = after.map(|user| (user.key.name.to_string(), user)).collect();
-        Self { basis, target, before: before.collect(), after }
+        Self { basis, target, before: before.collect(), after, empty: BTreeSet::new() }
+    }
+
+    /// Lets a claim be left behind, because it has no files.
+    pub(super) fn note_empty(&mut self, claim: &str) {
+        self.empty.insert(claim.to_owned());
     }
 
     /// The services that the file no longer names.
@@ -216,17 +222,17 @@ impl<'a> Comparison<'a> {
     }
 
     /// Refuses if a service, or the one that takes its place, would not find the files that it has written.
-    pub(super) fn check_data(&self) -> Result<(), Refusal> {
+    pub(super) fn check_data(&self) -> Result<(), Box<LeftBehind>> {
         for (name, former) in &self.before {
             if let Some(loss) = self.after.get(name).and_then(|own| self.loss(former, own)) {
-                return Err(Refusal::DataLeftBehind(loss));
+                return Err(loss);
             }
         }
         for former in self.departed() {
             let successors = self.new_services().filter(|new| new.may_succeed(former));
             let losses: Option<Vec<_>> = successors.map(|new| self.loss(former, new)).collect();
             if let Some(loss) = losses.and_then(|mut losses| losses.pop()) {
-                return Err(Refusal::DataLeftBehind(loss));
+                return Err(loss);
             }
         }
         Ok(())
@@ -279,7 +285,7 @@ impl<'a> Comparison<'a> {
             return true;
         };
         match claim(&self.basis.live, name) {
-            Some(claim) => !anonymous::is_empty(claim),
+            Some(_) => !self.empty.contains(name),
             // A running service may have another project's claim.
             None => self.exists(user),
         }

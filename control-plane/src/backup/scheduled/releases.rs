@@ -89,7 +89,10 @@ pub(super) async fn serve(
 
 impl Project {
     async fn perform(&self, step: ReleaseData) -> io::Result<Value> {
-        let _turn = if matches!(step, ReleaseData::List | ReleaseData::IsUntouched(_)) {
+        let _turn = if matches!(
+            step,
+            ReleaseData::List | ReleaseData::IsUntouched(_) | ReleaseData::IsEmpty(_)
+        ) {
             None
         } else {
             Some(self.backups.turns.take(&self.namespace).await)
@@ -106,6 +109,7 @@ impl Project {
                 json!(self.switch(point, by, writes).await?)
             }
             ReleaseData::IsUntouched(pod) => self.is_untouched(&pod).await?.into(),
+            ReleaseData::IsEmpty(claim) => self.is_empty(&claim).await?.into(),
             ReleaseData::Purge => self.purge().await?.into(),
             ReleaseData::BeginRehearsal => json!(self.begin_rehearsal().await?),
             ReleaseData::EndRehearsal => {
