@@ -34,7 +34,7 @@ use skiff_client::Server;
 
 pub use alert::{AddAlertArgs, AlertCommand, AlertFormat, FindingsArgs};
 pub use backups::{
-    BackupCommand, BackupRestoreArgs, BackupsArgs, KeyArgs, ScheduleArgs, SourceArgs,
+    AcceptArgs, BackupCommand, BackupRestoreArgs, BackupsArgs, KeyArgs, ScheduleArgs, SourceArgs,
 };
 pub use clone::{CloneArgs, DrillArgs};
 pub use cluster::{BackupArgs, ClusterCommand};

@@ -4,6 +4,8 @@
 
 use skiff_engine::policy::backup::{NAMESPACE, drill};
 
+use super::restore::Hazard;
+
 /// The arguments cannot be carried out.
 #[derive(Debug, thiserror::Error)]
 pub enum Invalid {
@@ -21,7 +23,9 @@ pub enum Invalid {
     CloneOfSystem,
     #[error("the clone needs a name of its own")]
     CloneName,
-    #[error("{0} is the restore point of a release; restore it with `skiff rollback --with-data`")]
+    #[error(
+        "{0} is a restore point of a whole project; see `skiff releases`, and restore it with `skiff rollback --with-data`"
+    )]
     ReleasePoint(String),
 }
 
@@ -82,6 +86,8 @@ pub enum DataFailure {
         "nothing was restored: no node has the image {image} of {workload}, and {why}; `skiff backup restore --use-tags` runs what {tag} means now, which may be another version"
     )]
     NoDigest { workload: String, image: String, why: String, tag: String },
+    #[error("nothing was restored: {0}; {advice}", advice = .1.advice())]
+    Hazardous(String, Hazard),
     #[error("left out, because {0} is not restored")]
     Blocked(String),
     #[error("its {0} has no ready pod")]

@@ -14,7 +14,7 @@ use skiff_records::lease::LeaseId;
 
 use super::catalog::{self, describe, offers};
 use super::replace::{Goal, NewData, Pods, Replacement};
-use super::restore::{self, Options, Report, Scope};
+use super::restore::{self, Hazard, Options, Report, Scope};
 use super::{Claim, DataFailure, Invalid, Repository, Session, WAIT, age_of, nodes_of, volume_key};
 use crate::Error;
 
@@ -30,6 +30,8 @@ pub struct Recovery {
     pub restarts_pods: bool,
     /// The lease of the claim's project, if it has one.
     pub leases: Vec<LeaseId>,
+    /// What the user has agreed to.
+    pub accepted: Vec<Hazard>,
 }
 
 impl Recovery {
@@ -75,6 +77,7 @@ impl Recovery {
             takes_newest: true,
             restarts_pods: self.restarts_pods,
             leases: self.leases.clone(),
+            accepted: self.accepted.clone(),
             ..Options::default()
         };
         let scope = Scope::Claim { from: self.claim.clone(), to: self.claim.clone() };
@@ -112,7 +115,18 @@ impl Recovery {
         let session = &self.session;
         let claim = Claim::at(session, self.claim.clone()).await?;
         let source = self.volume(from.strip_prefix("pv/")).await?;
+        let hazard = Hazard::IncompleteData;
+        let is_guarded = !claim.volume.is_null() && !self.accepted.contains(&hazard);
+        let avoid = |defect: &str| -> Result<(), Error> {
+            if is_guarded && !defect.is_empty() {
+                let text = format!("the backup is incomplete: {defect}");
+                return Err(DataFailure::Hazardous(text, hazard).into());
+            }
+            Ok(())
+        };
+        avoid(annotation(&source, BACKUP_WARNING))?;
         if volume::is_incomplete(&source) {
+            avoid("it was interrupted, or is still being written")?;
             session.warn(format!(
                 "the backup {from} is marked incomplete: it was interrupted, or is still being written"
             ));
@@ -126,7 +140,15 @@ impl Recovery {
             leases: self.leases.clone(),
             ..Replacement::default()
         };
-        let fill = |_, copy| write(format!("pv/{copy}"));
+        // An archive has its warning at its end.
+        let fill = |_, copy| {
+            let writing = write(format!("pv/{copy}"));
+            async move {
+                let written = writing.await?;
+                avoid(written.warning.as_deref().unwrap_or_default())?;
+                Ok::<_, E>(written)
+            }
+        };
         let (copied, replaced) = Box::pin(session.replace_data(&replacement, fill)).await?;
         claim.settle_ambiguity(&source).await?;
         let restored = Claim::at(session, self.claim.clone()).await?;

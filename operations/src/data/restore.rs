@@ -9,6 +9,7 @@ mod exchange;
 mod execute;
 mod expect;
 mod fill;
+mod hazard;
 mod host_names;
 mod images;
 mod isolate;
@@ -33,6 +34,7 @@ pub use self::choose::Scope;
 pub(crate) use self::confine::adapt;
 pub use self::exchange::check_users;
 pub(super) use self::expect::Expectation;
+pub use self::hazard::Hazard;
 pub use self::report::{Filled, Report};
 use super::{DataFailure, Repository, Session, WAIT, age_of, by_id, now};
 use crate::Error;
@@ -68,6 +70,8 @@ pub struct Options {
     pub leases: Vec<LeaseId>,
     /// The changes of their records that are part of the exchange.
     pub record_writes: Vec<skiff_records::request::Request>,
+    /// What the user has agreed to.
+    pub accepted: Vec<Hazard>,
 }
 
 impl Options {
@@ -99,6 +103,7 @@ impl Default for Options {
             takes_newest: false,
             leases: Vec::new(),
             record_writes: Vec::new(),
+            accepted: Vec::new(),
         }
     }
 }
@@ -194,9 +199,10 @@ async fn restore(
     let mut warnings = Vec::new();
     if let Some(Value::Array(objects)) = source.list.get_mut("items") {
         restore.use_todays_rights(objects).await?;
+        warnings = restore.keep_removed_people_out(objects).await?;
         restore.keep_owners_of_host_names(objects).await?;
         if let Some(clone) = clone {
-            warnings = clone.apply(objects);
+            warnings.extend(clone.apply(objects));
         }
     }
     let mut plan = Inputs {
@@ -283,6 +289,9 @@ impl Restore<'_> {
             errors: plan.errors.clone(),
             ..Report::default()
         };
+        for danger in &plan.dangers {
+            self.avoid(danger).await?;
+        }
         if self.repository.is_some() {
             self.name_unsaved(source, plan).await?;
             Box::pin(self.check_digests(source, plan)).await?;

@@ -126,7 +126,15 @@ fn a_shrunk_file_is_reported(cluster: &Cluster) {
         "skiff.io/last-backup-at": null}),
     );
     wait_for_event(cluster, SHRANK);
-    warns(cluster.skiff("volume restore log"), SHRANK);
+    is_restored_only_if_accepted(cluster, "volume restore log", SHRANK);
+}
+
+fn is_restored_only_if_accepted(cluster: &Cluster, line: &str, warning: &str) {
+    let file = file_of(cluster, "log");
+    let refusal = cluster.skiff(line).refused();
+    assert!(refusal.contains("--accept incomplete-data"), "{refusal}");
+    assert_eq!(file_of(cluster, "log"), file);
+    warns(cluster.skiff(&format!("{line} --accept incomplete-data")), warning);
 }
 
 /// A backup on a node is stored as plain files, so the warning about a shrunk file has to be kept in the backup's API
@@ -151,7 +159,7 @@ fn a_shrunk_file_is_reported_on_a_node(cluster: &Cluster) {
         });
         said.err.contains("1 file shrank").then_some(()).ok_or(said.err)
     });
-    warns(cluster.skiff("volume restore log"), "1 file shrank");
+    is_restored_only_if_accepted(cluster, "volume restore log", "1 file shrank");
 }
 
 fn an_incomplete_copy_is_reported(cluster: &Cluster) {
@@ -172,7 +180,7 @@ fn an_incomplete_copy_is_reported(cluster: &Cluster) {
         &json!({"skiff.io/backup-to": "s3://plain/log", "skiff.io/last-backup-at": null}),
     );
     wait_for_event(cluster, &marked);
-    warns(cluster.skiff(&format!("volume restore log --from pv/{copy}")), &marked);
+    is_restored_only_if_accepted(cluster, &format!("volume restore log --from pv/{copy}"), &marked);
 }
 
 mod full {

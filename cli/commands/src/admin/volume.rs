@@ -45,7 +45,7 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
                 None => claim.schedule(None).await,
             }
         }
-        VolumeCommand::Restore { claim, from, node, restart_pods } => {
+        VolumeCommand::Restore { claim, from, node, restart_pods, accept } => {
             let session = operation::session(cluster);
             let claim = cluster.key(Kind::PersistentVolumeClaim, &claim);
             let scope = Scope::Claim { from: claim.clone(), to: claim.clone() };
@@ -56,6 +56,7 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
                 node,
                 restarts_pods: restart_pods,
                 leases: leases.ids(),
+                accepted: accept.hazards,
             };
             let restored = Box::pin(restore(&recovery, from)).await;
             leases.free().await;

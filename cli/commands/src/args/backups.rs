@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use skiff_operations::data::restore::Hazard;
 
 use super::{DrillArgs, VersionFormat};
 
@@ -170,10 +172,26 @@ pub struct BackupRestoreArgs {
     /// Where an image's digest can no longer be had, run what its tag means now
     #[arg(long)]
     pub use_tags: bool,
+    #[command(flatten)]
+    pub accept: AcceptArgs,
     /// Only show what would be restored
     #[arg(long)]
     pub dry_run: bool,
     /// How long to wait for webhooks, and for restarted pods
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = super::parse_timeout)]
     pub timeout: Duration,
+}
+
+/// The flag by which a restore goes on despite a hazard.
+#[derive(Clone, Debug, Args)]
+pub struct AcceptArgs {
+    /// Go on despite a hazard that the restore has named; can be repeated
+    #[arg(long = "accept", value_name = "HAZARD", value_delimiter = ',', value_parser = hazard_parser())]
+    pub hazards: Vec<Hazard>,
+}
+
+fn hazard_parser() -> impl TypedValueParser<Value = Hazard> {
+    PossibleValuesParser::new(Hazard::ALL.map(Hazard::name)).try_map(|name| {
+        Hazard::ALL.into_iter().find(|hazard| hazard.name() == name).ok_or("no such hazard")
+    })
 }

@@ -2,6 +2,8 @@
 
 use clap::Subcommand;
 
+use super::AcceptArgs;
+
 /// Subcommands of `skiff volume`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum VolumeCommand {
@@ -38,6 +40,8 @@ pub enum VolumeCommand {
         /// For a restore from the trash: replace the pods that use the claim
         #[arg(long)]
         restart_pods: bool,
+        #[command(flatten)]
+        accept: AcceptArgs,
     },
     /// Permanently delete data in the trash, unknown data or a copy; never a claim's live data
     Purge {

@@ -206,8 +206,14 @@ impl Task {
                     Box::pin(release::Leases::take(&session, &scope, skiff_operations::data::WAIT))
                         .await?;
                 let leases = held.ids();
-                let recovery =
-                    Recovery { session: session.clone(), claim, node: None, restarts_pods, leases };
+                let recovery = Recovery {
+                    session: session.clone(),
+                    claim,
+                    node: None,
+                    restarts_pods,
+                    leases,
+                    accepted: Vec::new(),
+                };
                 let report = Box::pin(recovery.run(Some(from))).await;
                 held.free().await;
                 report?

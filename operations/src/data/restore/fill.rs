@@ -27,7 +27,7 @@ pub(super) fn awaits_data(claim: &PersistentVolumeClaim) -> bool {
     claim.spec().volume_name() == AWAITING_DATA
 }
 
-fn is_bound(claim: &PersistentVolumeClaim) -> bool {
+pub(super) fn is_bound(claim: &PersistentVolumeClaim) -> bool {
     claim.status().phase() == "Bound"
 }
 

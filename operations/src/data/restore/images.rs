@@ -8,13 +8,14 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use skiff_api::image::ImageName;
 use skiff_api::image::record::{Catalog, Record};
-use skiff_api::{json, protocol};
+use skiff_api::{Key, json, protocol};
 use skiff_client::{ClientError, Request};
 use skiff_engine::policy::backup::unsaved::{self, Unsaved, What};
 use skiff_engine::{kinds::pod_template, policy::images::of_template};
 use skiff_objects::AnyObject as _;
 
 use super::clone::{self, Purpose};
+use super::hazard::{Danger, Hazard};
 use super::plan::Item;
 use super::{Backup, Operation, Plan, Restore, RestoreSource, Scope, expect};
 use crate::Error;
@@ -79,6 +80,15 @@ impl Restore<'_> {
                 What::HostPath | What::Nfs => "its pods get what is there now",
             };
             let warning = format!("the backup lacks {unsaved}, so {effect}");
+            let is_its = |key: &&Key| {
+                *key.namespace == *unsaved.namespace
+                    && format!("{} {}", key.kind, key.name) == unsaved.workload
+            };
+            let workload = plan.items.iter().map(|item| &item.key).find(is_its);
+            if let Some(victim) = workload.filter(|_| unsaved.what == What::Image).cloned() {
+                let text = warning.clone();
+                self.avoid(&Danger { hazard: Hazard::Downtime, victim, text }).await?;
+            }
             self.session.warn(&warning);
             self.report.unsaved.push(warning);
         }

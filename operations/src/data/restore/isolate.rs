@@ -125,7 +125,7 @@ fn remove_host_ports(spec: &mut Value) -> bool {
 }
 
 /// Whether an object's settings have the DNS name of a Service in the original's namespace.
-fn names_a_service(old: &Key, object: &Value) -> bool {
+pub(super) fn names_a_service(old: &Key, object: &Value) -> bool {
     if old.kind == Kind::Secret {
         return json::entries(object, "/data")
             .filter_map(|(_, value)| STANDARD.decode(value.as_str()?).ok())

@@ -15,6 +15,7 @@ use skiff_objects::{
 use skiff_records::release;
 
 use super::choose::{self, Scope, claim_name};
+use super::hazard::{Danger, Hazard};
 use super::isolate;
 use super::rewrite::{self, remove};
 
@@ -87,9 +88,17 @@ pub(super) struct Plan<'a> {
     pub items: Vec<Item<'a>>,
     pub warnings: Vec<String>,
     pub errors: Vec<String>,
+    /// The warnings for which it may be refused.
+    pub dangers: Vec<Danger>,
 }
 
 impl Plan<'_> {
+    fn warn(&mut self, hazard: Option<Hazard>, key: &Key, text: String) {
+        let danger = |hazard| Danger { hazard, victim: key.clone(), text: text.clone() };
+        self.dangers.extend(hazard.map(danger));
+        self.warnings.push(text);
+    }
+
     /// The workloads that keep running.
     pub(super) fn lasting_workloads(&self) -> Vec<Key> {
         let is_lasting = |item: &&Item<'_>| {
@@ -196,15 +205,29 @@ impl<'a> Inputs<'a> {
             };
             if old.kind == Kind::PersistentVolumeClaim {
                 let volume = volume::volume_ref(original).and_then(|key| all.get(&key).copied());
-                let warnings = self.prepare_claim(&claim_name(old), volume, &mut item);
-                plan.warnings.extend(
-                    warnings.iter().map(|text| format!("claim {}: {text}", claim_name(&item.key))),
-                );
+                for (hazard, text) in self.prepare_claim(&claim_name(old), volume, &mut item) {
+                    plan.warn(
+                        hazard,
+                        &item.key,
+                        format!("claim {}: {text}", claim_name(&item.key)),
+                    );
+                }
+            } else if old.namespace != item.key.namespace
+                && isolate::names_a_service(old, &item.object)
+            {
+                plan.dangers.push(Danger {
+                    hazard: Hazard::SharedServices,
+                    victim: Key::cluster(Kind::Namespace, &old.namespace),
+                    text: format!(
+                        "{} names a Service of its own namespace, which the copy could write to",
+                        label(old)
+                    ),
+                });
             }
             for node in
                 rewrite::map_nodes(old.kind, &mut item.object, self.node_map).difference(self.nodes)
             {
-                plan.warnings.push(format!(
+                plan.warn(Some(Hazard::Downtime), &item.key, format!(
                     "{} names the node {node}, which this cluster does not have; edit it, or restore it with --map-node {node}=NODE",
                     label(&item.key)
                 ));
@@ -306,24 +329,27 @@ impl<'a> Inputs<'a> {
         name: &str,
         volume: Option<&'a Value>,
         item: &mut Item<'a>,
-    ) -> Vec<String> {
+    ) -> Vec<(Option<Hazard>, String)> {
+        let hint = |text: &str| (None, text.to_owned());
         let state = self.backup.claims.get(name).map_or(Coverage::Missing, |claim| claim.state);
         let spec = PersistentVolumeClaim::of_mut(&mut item.object).spec_mut();
         if volume.is_some_and(|volume| !is_managed(PersistentVolume::of(volume))) {
             if !self.scope.is_renamed() {
-                return vec![
-                    "the backup does not have its data; it gets what its volume holds now".into(),
-                ];
+                return vec![hint(
+                    "the backup does not have its data; it gets what its volume holds now",
+                )];
             }
             spec.set_volume_name(AWAITING_DATA);
-            return vec!["the backup does not have its data, and a copy must not share its volume, so it stays Pending".into()];
+            return vec![hint(
+                "the backup does not have its data, and a copy must not share its volume, so it stays Pending",
+            )];
         }
         if matches!(state, Coverage::Empty | Coverage::Excluded) {
             if volume.is_some() {
                 remove(spec, "", &["volumeName"]);
             }
             return (state == Coverage::Excluded)
-                .then(|| "its data was excluded from the backup".into())
+                .then(|| hint("its data was excluded from the backup"))
                 .into_iter()
                 .collect::<Vec<_>>();
         }
@@ -336,13 +362,15 @@ impl<'a> Inputs<'a> {
             return Vec::new();
         };
         let earlier = (id != self.backup.id).then(|| {
-            format!("this backup lacks its data, which comes from the earlier backup {id}")
+            let text =
+                format!("this backup lacks its data, which comes from the earlier backup {id}");
+            (Some(Hazard::OlderData), text)
         });
         let hook = data.hook.then(|| {
-            "it was backed up after a hook, without a pause; trust only what the hook wrote"
-                .to_owned()
+            hint("it was backed up after a hook, without a pause; trust only what the hook wrote")
         });
-        data.warnings.iter().cloned().chain(earlier).chain(hook).collect()
+        let defects = data.warnings.iter().map(|text| (Some(Hazard::IncompleteData), text.clone()));
+        defects.chain(earlier).chain(hook).collect()
     }
 }
 

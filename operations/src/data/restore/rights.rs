@@ -1,13 +1,14 @@
 //! Keeps old data from bringing old rights with it. A copy of a namespace gets the roles and bindings that its original
-//! has today, and a drill none for anyone outside it.
+//! has today, and a drill none for anyone outside it. A namespace that has lived on does not get back the people who left.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, json};
 use skiff_client::ListOptions;
-use skiff_objects::RoleBinding;
+use skiff_engine::policy::backup::NAMESPACE;
+use skiff_objects::{AnyObject as _, RoleBinding};
 
 use super::clone::Purpose;
-use super::{Restore, Scope, plan};
+use super::{Hazard, Restore, Scope, plan};
 use crate::Error;
 
 const KINDS: [Kind; 2] = [Kind::Role, Kind::RoleBinding];
@@ -36,6 +37,68 @@ impl Restore<'_> {
         replace(objects, from, today);
         Ok(())
     }
+
+    /// Takes out of a backup's bindings the people whom someone has removed since, and returns warnings. The bindings of a
+    /// namespace that was deleted, or of another cluster, were lost and not removed.
+    pub(super) async fn keep_removed_people_out(
+        &self,
+        objects: &mut Vec<Value>,
+    ) -> Result<Vec<String>, Error> {
+        let only = match self.scope {
+            _ if self.args.accepted.contains(&Hazard::FormerRights) => return Ok(Vec::new()),
+            Scope::All => None,
+            Scope::Namespace { from, to } if from == to => Some(from.as_str()),
+            Scope::Namespace { .. } | Scope::Project { .. } | Scope::Claim { .. } => {
+                return Ok(Vec::new());
+            }
+        };
+        let all = ListOptions::default();
+        let mut lasting = self.client.list::<Value>(Kind::Namespace, None, &all).await?.items;
+        lasting.retain(|live| {
+            objects.iter().any(|object| object.metadata().uid() == live.metadata().uid())
+        });
+        let mut warnings = Vec::new();
+        for mut object in std::mem::take(objects) {
+            let key = plan::kind_of(&object, &[])
+                .filter(|kind| matches!(*kind, Kind::RoleBinding | Kind::ClusterRoleBinding))
+                .map(|kind| json::key(kind, &object))
+                .filter(|key| only.is_none_or(|only| *only == *key.namespace))
+                .filter(|key| {
+                    let home = if key.namespace.is_empty() { NAMESPACE } else { &key.namespace };
+                    lasting.iter().any(|namespace| json::name(namespace) == home)
+                });
+            if let Some(key) = key {
+                let live: RoleBinding = self.client.get_opt(&key).await?.unwrap_or_default();
+                let removed = remove_people(RoleBinding::of_mut(&mut object), &live).join(", ");
+                if !removed.is_empty() && (live.is_null() || self.args.overwrite) {
+                    warnings.push(format!(
+                        "{} is restored without {removed}, who no longer had it; to give them their rights again, {}",
+                        plan::label(&key),
+                        Hazard::FormerRights.advice()
+                    ));
+                    if RoleBinding::of(&object).subjects().is_empty() {
+                        continue;
+                    }
+                }
+            }
+            objects.push(object);
+        }
+        Ok(warnings)
+    }
+}
+
+/// Removes the users and groups that the live binding lacks, and returns their names.
+fn remove_people(binding: &mut RoleBinding, live: &RoleBinding) -> Vec<String> {
+    let mut removed = Vec::new();
+    binding.retain_subjects(|subject| {
+        let mut present = live.subjects().iter();
+        let stays = subject.kind() == "ServiceAccount"
+            || present
+                .any(|other| (other.kind(), other.name()) == (subject.kind(), subject.name()));
+        removed.extend((!stays).then(|| subject.name().to_owned()));
+        stays
+    });
+    removed
 }
 
 fn key(object: &Value) -> Option<Key> {
@@ -118,6 +181,14 @@ mod tests {
         let kept =
             [binding("shop", "accounts", &["shop/app"]), binding("blog", "removed", &["bob"])];
         assert_eq!(objects, [kept, today].concat());
+    }
+
+    #[test]
+    fn only_people_who_were_removed_stay_out() {
+        let mut saved = binding("shop", "team", &["ann", "bob", "shop/app"]);
+        let live = binding("shop", "team", &["ann", "eve"]);
+        assert_eq!(remove_people(RoleBinding::of_mut(&mut saved), RoleBinding::of(&live)), ["bob"]);
+        assert_eq!(saved, binding("shop", "team", &["ann", "shop/app"]));
     }
 
     #[test]

@@ -103,6 +103,8 @@ fn a_plan_orders_objects_and_reports_what_it_cannot_restore() {
     );
     assert_eq!(plan.items[2].object["spec"], pinned("new"));
     assert!(matches!(&*plan.warnings, [only] if only.contains("--map-node gone=NODE")));
+    let dangers = plan.dangers.iter().map(|danger| (danger.hazard, &*danger.victim.name));
+    assert_eq!(dangers.collect::<Vec<_>>(), [(Hazard::Downtime, "unmapped")]);
     assert_eq!(plan.errors.len(), 3);
 }
 

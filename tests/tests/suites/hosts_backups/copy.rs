@@ -58,6 +58,12 @@ fn a_copy_does_not_write_to_the_original_s_host_path() {
     assert!(warnings.contains("staging/writer is left stopped"), "{warnings}");
     let mistaken = cluster.skiff("backup restore ns/prod -n staging --overwrite");
     refuses(mistaken, "outside namespace staging");
+
+    apply(cluster, "prod", &given::config_map("settings", "database", "db.prod.svc")).ok();
+    cluster.skiff("backup now").ok();
+    refuses(cluster.skiff("backup restore ns/prod --as second"), "--accept shared-services");
+    refuses(cluster.skiff("get namespace/second"), "not found");
+    cluster.skiff("backup restore ns/prod --as second --accept shared-services --dry-run").ok();
 }
 
 mod full {

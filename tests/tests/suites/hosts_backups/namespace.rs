@@ -187,6 +187,10 @@ fn existing_data_is_never_lost(cluster: &Cluster, older: &Value) {
     assert_eq!([&report["created"], &report["replaced"], &report["claims"]], [&json!([]); 3]);
     assert!(report["warnings"].to_string().contains("NOT restored"), "{report}");
     refuses(cluster.skiff("backup restore pvc/data-db-0 -n app"), "used by pod db-0");
+    refuses(
+        cluster.skiff("backup restore ns/app --overwrite --restart-pods"),
+        "--accept older-data",
+    );
     cluster.skiff("scale statefulset/db -n app --replicas 0").ok();
     cluster.wait_for_pods("app", "app=db", 0);
     let report = parsed(cluster, &format!("backup restore ns/app --at {at} --overwrite"));

@@ -99,7 +99,8 @@ END
             skiff clone default monday --at 0s; says '[ann]' users monday
             skiff backup restore namespace/default --as copy; says '[ann]' users copy
             skiff delete rolebinding ann; soon '\[\]' users monday
-            says 'gives bob the rights' skiff backup restore namespace/default"#;
+            says 'without bob' skiff backup restore namespace/default; says '[]' users default
+            says 'gives bob the rights' skiff backup restore namespace/default --accept former-rights"#;
         run(&developer, &format!("{SOON}; {script}"));
     }
 }

@@ -36,6 +36,7 @@ pub(super) async fn run(
         uses_tags: args.use_tags,
         dry_run: args.dry_run,
         timeout: args.timeout,
+        accepted: args.accept.hazards.clone(),
         ..Options::default()
     };
     let repository = &repository::of(&operation::session(cluster), &args.source).await?;
@@ -126,7 +127,7 @@ fn parse_at(text: Option<&str>) -> Result<Option<Millis>, CliError> {
 }
 
 /// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
-fn time(text: &str, now: Millis) -> Result<Millis, String> {
+pub(crate) fn time(text: &str, now: Millis) -> Result<Millis, String> {
     let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
     let age = parse_duration(text).ok().filter(|_| is_age).map(|age| now.before(age));
     Millis::parse(text).or(age).ok_or_else(|| {

@@ -1,0 +1,89 @@
+//! What a restore does only on the user's word. It refuses before its first write, or leaves the dangerous part out.
+
+use serde_json::Value;
+use skiff_api::Key;
+use skiff_objects::PersistentVolumeClaim;
+
+use super::{Restore, fill};
+use crate::Error;
+use crate::data::DataFailure;
+
+/// A way in which a restore can lose or expose data, or take a site down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hazard {
+    /// A claim's data is replaced by a backup that is unfinished, or whose files changed while they were read.
+    IncompleteData,
+    /// It is replaced by that of an earlier backup than the chosen one.
+    OlderData,
+    /// A workload is replaced by one whose image or node is missing.
+    Downtime,
+    /// The copy of a namespace names a Service of its original, and may write to it.
+    SharedServices,
+    /// People get rights again that were taken from them since the backup.
+    FormerRights,
+}
+
+/// A hazard in a plan.
+pub(super) struct Danger {
+    pub hazard: Hazard,
+    /// The object that would be harmed, if it exists.
+    pub victim: Key,
+    /// What would happen, for people.
+    pub text: String,
+}
+
+impl Hazard {
+    /// All of them.
+    pub const ALL: [Self; 5] = [
+        Self::IncompleteData,
+        Self::OlderData,
+        Self::Downtime,
+        Self::SharedServices,
+        Self::FormerRights,
+    ];
+
+    /// Its name after `--accept`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::IncompleteData => "incomplete-data",
+            Self::OlderData => "older-data",
+            Self::Downtime => "downtime",
+            Self::SharedServices => "shared-services",
+            Self::FormerRights => "former-rights",
+        }
+    }
+
+    /// What to do instead, and how to go on.
+    #[must_use]
+    pub fn advice(self) -> String {
+        let instead = match self {
+            Self::IncompleteData | Self::OlderData => "choose another backup, or ",
+            Self::Downtime => "repair that, or ",
+            Self::SharedServices => "make an isolated copy with `skiff clone`, or ",
+            Self::FormerRights => "",
+        };
+        format!("{instead}go on with --accept {}", self.name())
+    }
+}
+
+impl Restore<'_> {
+    /// Refuses if a danger has a victim, and is not accepted. A clone replaces nothing, and reaches nothing.
+    pub(super) async fn avoid(&self, danger: &Danger) -> Result<(), Error> {
+        let Danger { hazard, victim, text } = danger;
+        if self.clone.is_some() || self.args.accepted.contains(hazard) {
+            return Ok(());
+        }
+        let Some(live) = self.client.get_opt::<Value>(victim).await? else {
+            return Ok(());
+        };
+        let does_harm = match hazard {
+            Hazard::IncompleteData | Hazard::OlderData => {
+                self.replaces_data() && fill::is_bound(PersistentVolumeClaim::of(&live))
+            }
+            Hazard::Downtime => self.args.overwrites(self.scope),
+            Hazard::SharedServices | Hazard::FormerRights => true,
+        };
+        if does_harm { Err(DataFailure::Hazardous(text.clone(), *hazard).into()) } else { Ok(()) }
+    }
+}
