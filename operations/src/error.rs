@@ -231,6 +231,16 @@ pub enum Refusal {
         "release {0} has no restore point: it has expired, or was not taken; see `skiff releases` and `skiff backup restore`"
     )]
     NoRestorePoint(u32),
+    /// No restore point is old enough.
+    #[error(
+        "the project has no restore point from {0} or before; see `skiff releases` and `skiff backup restore`"
+    )]
+    NoPointAt(String),
+    /// The release that ran at the time of a point is unknown.
+    #[error(
+        "the release that ran at {0} is no longer kept; name one from `skiff releases` whose code fits that data"
+    )]
+    NoCodeAt(String),
     /// The release to undo is not the current one.
     #[error(
         "the project has changed since release {0}; choose a release from `skiff releases` for `skiff rollback`"

@@ -50,6 +50,7 @@ mod writers;
 
 pub use attempt::Attempt;
 pub use back::{Goal, Return};
+pub use back_with_data::DataGoal;
 pub use basis::Basis;
 pub use failure::{Aftermath, Failure};
 pub use ledger::Intent;

@@ -63,6 +63,8 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_compose::full", COMPOSE_CAMPAIGN),
     ("hosts_compose::full::upgrade", &[PreviousRelease]),
     ("hosts_deploy", &[Nodes, DockerNewest, Buildx, Pebble, Registry]),
+    ("hosts_deploy::daily", &[Faketime]),
+    ("hosts_deploy::daily::full", &[StandIns, Mounts]),
     ("hosts_deploy::full::applications", &[StandIns, PythonServers]),
     ("hosts_deploy::full::data", &[StandIns]),
     ("hosts_deploy::full::guides", &[StandIns, Machines, PowerCuts, DockerCompose, S3, Curl]),

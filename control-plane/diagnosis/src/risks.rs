@@ -8,16 +8,15 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use skiff_api::finding::Reference;
-use skiff_api::volume::{self, inventory::Role};
+use skiff_api::volume::inventory::Role;
 use skiff_api::{Key, Kind, Millis, Object};
+use skiff_engine::Fork;
 use skiff_engine::object::owners::WORKLOADS;
 use skiff_engine::policy::backup::catalog::Coverage;
 use skiff_engine::policy::backup::points::{self, Point, Standing};
 use skiff_engine::policy::backup::{clones, contents};
-use skiff_engine::policy::replicated::record_of;
-use skiff_engine::policy::volume::bound_volume;
-use skiff_engine::{Fork, State};
-use skiff_objects::{Parse as _, PersistentVolume};
+use skiff_engine::policy::volume::{bound_volume, is_ready};
+use skiff_objects::Parse as _;
 
 pub use self::precautions::{Lack, Precaution, missing};
 use crate::applications::{self, Application};
@@ -80,14 +79,14 @@ pub enum Downtime {
 pub enum Data {
     /// It has none.
     None,
-    /// They are on other machines, or have an in-sync copy there.
+    /// Another machine that is ready has them, or an in-sync copy.
     Kept,
     /// A backup elsewhere brings them back.
     Backup {
         /// The age of the oldest claim's newest backup.
         seconds: u64,
     },
-    /// Some of its data is in a host path, or in a volume that Skiff does not store.
+    /// Some of its data is in a host path, or in a volume that Skiff does not store, or on no other machine that is ready.
     Unknown,
     /// One has no copy and no backup elsewhere.
     Lost,
@@ -120,7 +119,7 @@ impl Loss {
             Data::None => "has none".to_owned(),
             Data::Kept => "kept".to_owned(),
             Data::Backup { seconds } => format!("from a backup, {} old", span(seconds)),
-            Data::Unknown => "unknown: not stored by Skiff".to_owned(),
+            Data::Unknown => "unknown: not stored by Skiff, or not on a ready machine".to_owned(),
             Data::Lost => "LOST".to_owned(),
         };
         let machine = self.machine.clone().unwrap_or_else(|| "all".to_owned());
@@ -166,16 +165,6 @@ fn subjects<'a>(context: Context<'a>, only: Option<&str>) -> Vec<Subject<'a>> {
     all.into_iter().map(subject).collect()
 }
 
-/// The nodes that hold a claim's current data. None if it has no data yet, or if Skiff does not store it.
-fn holders(state: &State, claim: &Object) -> Vec<String> {
-    if let Some(record) = record_of(state, claim.key()) {
-        return record.healthy().map(str::to_owned).collect();
-    }
-    let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
-    let managed = stored.filter(|volume| contents::is_managed(PersistentVolume::of(volume)));
-    managed.as_ref().and_then(volume::node).map(str::to_owned).into_iter().collect()
-}
-
 impl Subject<'_> {
     fn name(&self) -> String {
         format!("{}/{}", self.application.namespace, self.application.name)
@@ -186,12 +175,18 @@ impl Subject<'_> {
         let is_lost = |node: &str| machine.is_none_or(|name| name == node);
         let of_claim = |claim: &&Object| {
             let state = &context.viewer.state;
-            if contents::coverage(state, &claim.parse()) == Coverage::Unsupported {
-                return Data::Unknown;
-            }
-            let holders = holders(state, claim);
-            if holders.is_empty() || !holders.iter().all(|node| is_lost(node)) {
+            let has_no_data = match contents::coverage(state, &claim.parse()) {
+                Coverage::Empty => true,
+                Coverage::Excluded => bound_volume(state, &claim.to_value()).is_none(),
+                Coverage::Saved | Coverage::Missing | Coverage::Unsupported => false,
+            };
+            let holders = contents::holders(state, claim);
+            let mut others = holders.iter().filter(|node| !is_lost(node));
+            if has_no_data || others.clone().any(|node| is_ready(state, node)) {
                 return Data::Kept;
+            }
+            if holders.is_empty() || others.next().is_some() {
+                return Data::Unknown;
             }
             let name = points::name_of(claim.key());
             let own =

@@ -6,7 +6,7 @@
 
 pub(crate) mod advice;
 mod claims;
-mod cluster;
+pub(crate) mod cluster;
 mod containers;
 mod deletion;
 mod inquiries;

@@ -177,7 +177,8 @@ fn unquoted_notes(outcome: Outcome) -> impl Iterator<Item = String> {
 fn is_visible(viewer: &Viewer, only: Option<&str>, object: &Reference) -> bool {
     let key =
         Kind::by_name(&object.kind).map(|kind| Key::new(kind, &object.namespace, &object.name));
-    only.is_none_or(|only| *only == object.namespace)
+    let namespace = if object.kind == "Namespace" { &object.name } else { &object.namespace };
+    only.is_none_or(|only| only == namespace)
         && key.map_or(viewer.is_admin(), |key| viewer.may_get(&key))
 }
 

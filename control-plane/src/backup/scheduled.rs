@@ -1,12 +1,14 @@
 //! The server's side of `skiff backup`: the leader's scheduler, the jobs that it runs, and the routes. The
 //! engine's `policy::backup` decides. Only the progress of the current run is kept in memory.
 
+mod daily;
 mod drills;
 mod hook;
 mod live;
 mod points;
 mod queues;
 mod releases;
+mod room;
 mod routes;
 mod run;
 mod untouched;

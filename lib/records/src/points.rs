@@ -1,8 +1,9 @@
-//! The restore points of releases.
+//! The restore points of a project: those of its releases, and the daily ones.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use skiff_api::Millis;
 use skiff_api::volume::inventory::data_name;
 
 use crate::release;
@@ -16,12 +17,15 @@ pub struct ReleaseId {
     pub revision: u64,
 }
 
-/// The data of a project just before one release changed it.
+/// The data of a project just before one release changed it, or on one day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct ReleasePoint {
-    /// That release.
+    /// That release. A daily point has the next free number, and the revision at which it began.
     pub before: ReleaseId,
+    /// Whether the server has taken it by itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_daily: bool,
     /// When it was taken, in RFC 3339.
     pub time: String,
     /// The data of each claim.
@@ -57,6 +61,24 @@ pub struct CopyContents {
 impl From<&release::Release> for ReleaseId {
     fn from(release: &release::Release) -> Self {
         Self { number: release.number, revision: release.revision }
+    }
+}
+
+impl ReleasePoint {
+    /// When it was taken.
+    #[must_use]
+    pub fn taken(&self) -> Millis {
+        Millis::parse(&self.time).unwrap_or_default()
+    }
+
+    /// The release that was current then, if the record still has it or an earlier one.
+    #[must_use]
+    pub fn release_in<'a>(&self, record: &'a release::Record) -> Option<&'a release::Release> {
+        // The numbers start again if someone deletes the record.
+        record.good().find(|release| {
+            release.number < self.before.number
+                && Millis::parse(&release.time).unwrap_or_default() <= self.taken()
+        })
     }
 }
 

@@ -33,6 +33,9 @@ pub const UNDOES_PARAMETER: &str = "undoes";
 pub struct Record {
     /// The last good releases, and the last failed attempts.
     pub items: Vec<Release>,
+    /// Whether the project has turned its daily restore points off. A rollback does not change that.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skips_daily_points: bool,
 }
 
 /// One numbered version of a project, or an attempt at one. It holds no secret value.
@@ -48,6 +51,12 @@ pub struct Release {
     /// For a rollback with data, the release whose restore point it has used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data_before: Option<u32>,
+    /// If that point was chosen by its time, when it was taken.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_at: Option<String>,
+    /// Whether a daily restore point needs its code, which keeps it beyond the last ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_daily_point: bool,
     /// Whether it gives a new image to a service that has files of its own, which that image may change.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub opens_data: bool,
@@ -327,6 +336,10 @@ impl Release {
             (Outcome::Interrupted, _) => format!("interrupted at {step:?}{rest}"),
         };
         match (self.action, self.returns_to) {
+            (Action::Rollback, Some(number)) if self.data_at.is_some() => {
+                let time = self.data_at.as_deref().unwrap_or_default();
+                format!("{outcome} (rollback to {number}, with the data of {time})")
+            }
             (Action::Rollback, Some(number)) if self.data_before.is_some() => {
                 format!("{outcome} (rollback to {number}, with data)")
             }

@@ -46,6 +46,11 @@ impl Attempt {
         &mut self.0.ledger.release
     }
 
+    /// Turns the project's daily restore points on or off, with the attempt's next record.
+    pub const fn set_daily_points(&mut self, is_on: bool) {
+        self.0.ledger.basis.record.skips_daily_points = !is_on;
+    }
+
     /// The project, with a client whose writes fail once another command has taken over.
     #[must_use]
     pub const fn project(&self) -> &Project {

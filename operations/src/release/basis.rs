@@ -181,7 +181,10 @@ impl Basis {
         self.record.items.retain(|release| {
             let count = if release.outcome == Outcome::Succeeded { &mut good } else { &mut failed };
             *count += 1;
-            *count <= KEPT || !release.left.is_empty() || needed.contains(&release.number)
+            *count <= KEPT
+                || release.has_daily_point
+                || !release.left.is_empty()
+                || needed.contains(&release.number)
         });
         self.record.items.reverse();
     }

@@ -94,6 +94,14 @@ fn object(key: &Key, holder: &str, now: Millis) -> Value {
 }
 
 impl Project {
+    /// The server's time.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn now(&self) -> Result<Millis, Error> {
+        Ok(Clock::read(&self.client).await?.now())
+    }
+
     /// Whether a command is at work on the project. To a user who may not read leases, one always is.
     pub(super) async fn is_held(&self) -> Result<bool, ClientError> {
         match self.client.get_opt::<Lease>(&self.own_key(Kind::Lease)).await {

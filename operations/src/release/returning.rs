@@ -5,11 +5,11 @@ use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::Kind;
+use skiff_api::{Kind, Millis};
 use skiff_records::release::{self, Release, Step};
 
 use super::back::{self, Goal, Return};
-use super::back_with_data::{self, Choice};
+use super::back_with_data::{self, Choice, DataGoal};
 use super::basis::Basis;
 use super::failure::{Aftermath, Failure};
 use super::ledger::{Intent, Ledger};
@@ -151,10 +151,12 @@ impl Returning {
         if let Some(choice) = self.decision.data {
             let before = Some(choice.point.number);
             let record = &ledger.basis.record;
-            if back_with_data::choose(record, &facts.points, Some(choice.to), before)? != choice {
+            let goal = DataGoal { number: Some(choice.to), before, at: choice.at };
+            if back_with_data::choose(record, &facts.points, goal)? != choice {
                 return Err(Refusal::Superseded(choice.to).into());
             }
             ledger.release.data_before = before;
+            ledger.release.data_at = choice.at.map(Millis::rfc3339);
         }
         let force = self.options.force;
         if !force {

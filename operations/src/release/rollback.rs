@@ -7,17 +7,17 @@ use skiff_api::Kind;
 use skiff_diagnosis::plan::Plan;
 use skiff_records::release::{Outcome, Release};
 
+use super::Stored;
 use super::back::{Goal, Return};
+use super::back_with_data::{self, DataGoal};
 use super::basis::Basis;
 use super::executor::Executor;
 use super::failure::Failure;
-use super::lease::Clock;
 use super::opening::Purpose;
 use super::project::Project;
 use super::returning::{Decision, Removing, Returning, RollbackOptions};
 use super::snapshot::Snapshot;
 use super::target::Target;
-use super::{Stored, back_with_data};
 use crate::{Error, Refusal};
 
 const NOTHING: &str = "The failed release has left nothing to take back.";
@@ -32,12 +32,20 @@ pub struct Rollback {
 }
 
 impl Decision {
+    /// Names the code and the data of a rollback with data.
+    fn code_and_data(&self, number: u32) -> String {
+        match self.data.and_then(|choice| choice.at) {
+            Some(at) => format!("the code of release {number} and the data of {}", at.rfc3339()),
+            None => format!("the code and the data of release {number}"),
+        }
+    }
+
     /// What to ask before it is carried out.
     #[must_use]
     pub fn question(&self, project: &str) -> String {
         match self.to {
             Return::To(number) if self.data.is_some() => {
-                format!("Return the code and the data of {project} to release {number}?")
+                format!("Return {project} to {}?", self.code_and_data(number))
             }
             Return::To(number) => format!("Return {project} to release {number}?"),
             Return::Removal => format!("Remove the services of {project}?"),
@@ -66,24 +74,19 @@ impl Project {
         Ok(rollback)
     }
 
-    /// Forecasts a rollback with data. `number` is the release to return to, and `before` the one whose point to use. By
-    /// default, the last change of data is taken back.
+    /// Forecasts a rollback with data.
     ///
     /// # Errors
     /// If there is no such release or point.
-    pub async fn plan_data_rollback(
-        &self,
-        number: Option<u32>,
-        before: Option<u32>,
-    ) -> Result<Rollback, Error> {
+    pub async fn plan_data_rollback(&self, goal: DataGoal) -> Result<Rollback, Error> {
         let basis = Box::pin(self.preview()).await?;
         if basis.record.items.is_empty() {
             return Err(Refusal::NoRelease(self.namespace.clone()).into());
         }
         let points = self.restore_points().await?;
-        let choice = back_with_data::choose(&basis.record, &points, number, before)?;
+        let choice = back_with_data::choose(&basis.record, &points, goal)?;
         let mut rollback = Box::pin(self.plan_code(&basis, Goal::Number(choice.to))).await?;
-        let now = Clock::read(&self.client).await?.now();
+        let now = self.now().await?;
         rollback.plan.notes.extend(choice.describe(&basis, &points, now));
         rollback.decision.data = Some(choice);
         Ok(rollback)
@@ -138,7 +141,8 @@ impl Project {
         let done = result?;
         let sentence = match done {
             Return::To(number) if decision.data.is_some() => format!(
-                "{name} runs the code and the data of release {number}, as release {own}. `skiff rollback --with-data` takes that back."
+                "{name} runs {}, as release {own}. `skiff rollback --with-data` takes that back.",
+                decision.code_and_data(number)
             ),
             Return::To(number) => {
                 format!("{name} runs the code and settings of release {number}, as release {own}.")

@@ -105,7 +105,8 @@ impl Project {
 
     /// The record and the objects, for a command that has the lease or writes nothing.
     pub(super) async fn basis(&self) -> Result<Basis, Error> {
-        let record = self.record().await?;
+        let mut record = self.record().await?;
+        self.mark_daily_points(&mut record).await;
         let snapshot = match record.current() {
             Some(current) => self.snapshot(&current.content).await?,
             None => Snapshot::default(),

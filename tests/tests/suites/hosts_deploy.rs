@@ -1,6 +1,7 @@
 //! Tests the way from a developer's source to HTTPS, with buildx, both of Docker's image stores and Pebble.
 
 mod compose;
+mod daily;
 mod digests;
 mod directories;
 mod exchange;

@@ -18,7 +18,7 @@ use crate::output::progress::size;
 use crate::output::table::Table;
 use crate::output::{age, print};
 use crate::verbs::operation;
-pub(crate) use restore::{clone, print_report};
+pub(crate) use restore::{clone, print_report, time};
 
 type Output = Option<VersionFormat>;
 

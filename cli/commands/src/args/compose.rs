@@ -244,6 +244,9 @@ pub struct DeployArgs {
     /// Command that runs once in the new image before it replaces the old one; '' removes it [default: as last time]
     #[arg(long, value_name = "COMMAND")]
     pub migrate: Option<String>,
+    /// Whether its volumes get a restore point each day [default: as last time, at first true]
+    #[arg(long, value_name = "BOOL")]
+    pub daily_points: Option<bool>,
     /// Go on without the flags that a failed deployment had, and that this one lacks
     #[arg(long)]
     pub discard_flags: bool,
@@ -387,6 +390,9 @@ pub struct RollbackArgs {
     /// Use the restore point from before this release [default: the first release since NUMBER that has changed data]
     #[arg(long, value_name = "RELEASE", requires = "with_data")]
     pub data_before: Option<u32>,
+    /// Use the newest restore point taken by this time, with the code that ran then: 2026-03-01T14:00Z, or an age such as 1d
+    #[arg(long, value_name = "TIME", requires = "with_data", conflicts_with = "data_before")]
+    pub at: Option<String>,
     /// Only show the plan
     #[arg(long)]
     pub dry_run: bool,

@@ -161,6 +161,8 @@ pub(super) struct Conversion {
     pub directories: BTreeMap<String, Directory>,
     /// Those that are host paths, each with that.
     pub host_paths: BTreeMap<String, String>,
+    /// Whether the project gets daily restore points.
+    pub has_daily_points: bool,
 }
 
 /// A converted service and its dependencies.
@@ -214,7 +216,7 @@ pub(super) struct Dependency {
 pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics) -> Conversion {
     let mut file = Item::root(file, remarks).fields();
     file.ignore(&["name", "version"]);
-    extension::check_project(&mut file);
+    let has_daily_points = extension::take_project(&mut file);
     let mut shared = Shared {
         secrets: file.peek("secrets").cloned().unwrap_or_default(),
         variables: Vec::new(),
@@ -263,8 +265,15 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         shared.networks.policies(),
     ];
     let (directories, host_paths) = (shared.binds.directories, shared.binds.host_paths);
-    let mut conversion =
-        Conversion { shared: objects.concat(), steps, wishes, moves, directories, host_paths };
+    let mut conversion = Conversion {
+        shared: objects.concat(),
+        steps,
+        wishes,
+        moves,
+        directories,
+        host_paths,
+        has_daily_points,
+    };
     selection::narrow(&mut conversion, context.target, remarks);
     conversion
 }

@@ -48,7 +48,9 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
             check_failed_flags(basis, &given_flags(args, &given))?;
         }
         let service = service(args, &name, basis, &migrate)?;
-        let mut project = Project::single(id.clone(), dir.clone(), service, variables);
+        let daily_points = args.daily_points.unwrap_or(!basis.record.skips_daily_points);
+        let mut project =
+            Project::single(id.clone(), dir.clone(), service, daily_points, variables);
         project.migrate = migrate;
         Ok(project)
     };
@@ -77,6 +79,7 @@ fn given_flags(args: &DeployArgs, variables: &Variables) -> Vec<String> {
         ("--port", args.port.is_some()),
         ("--replicas", args.replicas.is_some()),
         ("--migrate", args.migrate.is_some()),
+        ("--daily-points", args.daily_points.is_some()),
         ("--env-file", !args.env_files.is_empty()),
     ];
     let variables = variables.keys().map(|name| format!("--env {name}"));
@@ -95,6 +98,7 @@ fn repeated_flags(args: &DeployArgs, given: &Variables, name: &str, basis: &Basi
         ("--port", args.port == port),
         ("--replicas", args.replicas.map(i64::from) == basis.replicas(name).map(i64::from)),
         ("--migrate", args.migrate.as_ref() == basis.inherited().map(|release| &release.migrate)),
+        ("--daily-points", args.daily_points == Some(!basis.record.skips_daily_points)),
     ];
     let current = variables(basis, name).unwrap_or_default();
     let variables = given

@@ -134,10 +134,11 @@ impl Project {
         id: ProjectName,
         dir: PathBuf,
         service: Value,
+        has_daily_points: bool,
         kept_variables: Variables,
     ) -> Self {
         Self {
-            value: serde_json::json!({"services": {&id.name: service}}),
+            value: serde_json::json!({"services": {&id.name: service}, "x-skiff": {"daily-points": has_daily_points}}),
             id,
             kept_variables,
             migrate: String::new(),

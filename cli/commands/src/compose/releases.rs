@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use skiff_operations::release::Project;
+use skiff_records::points::ReleasePoint;
 use skiff_records::release::Release;
 
 use super::project::{self, ProjectName};
@@ -30,11 +31,17 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     let points = project.restore_points().await.ok();
     let has_point =
         |release: &Release| points.iter().flatten().any(|point| point.before == release.into());
+    let daily: Vec<_> = points.iter().flatten().filter(|point| point.is_daily).collect();
     if let Some(format) = args.output {
+        let entry = |point: &&ReleasePoint| {
+            let claims: Vec<_> = point.claims.keys().collect();
+            json!({"time": point.time, "claims": claims})
+        };
+        let daily = points.is_some().then(|| daily.iter().map(entry).collect::<Vec<_>>());
         let with_points = record.items.iter().filter(|release| has_point(release));
         let with_points =
             points.is_some().then(|| with_points.map(|release| release.number).collect::<Vec<_>>());
-        let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points});
+        let document = json!({"project": project.name, "current": current, "state": state, "items": record.items, "restorePoints": with_points, "dailyPoints": daily});
         return print::document(format, &document);
     }
     let mut table = Table::new(&["RELEASE", "COMMIT", "BY", "AGE", "OUTCOME"]);
@@ -60,9 +67,19 @@ pub(crate) async fn run(connection: &Connection, args: &ReleasesArgs) -> Result<
     if !numbers.is_empty() {
         print::note(&format!("Restore points hold the data from before release {numbers}."));
     }
+    print_daily(&daily);
     match args.number.and(record.items.first()) {
         Some(release) => print_details(release),
         None => Ok(()),
+    }
+}
+
+fn print_daily(daily: &[&ReleasePoint]) {
+    if !daily.is_empty() {
+        print::note("Daily restore points, for `skiff rollback --with-data --at TIME`:");
+    }
+    for point in daily {
+        print::note(&format!("  {}, {} ago", point.time, age::since(&point.time, age::now())));
     }
 }
 

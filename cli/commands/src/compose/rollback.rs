@@ -2,9 +2,10 @@
 
 use std::io::IsTerminal as _;
 
-use skiff_operations::release::{Goal, RollbackOptions};
+use skiff_operations::release::{DataGoal, Goal, RollbackOptions};
 
 use super::releases;
+use crate::admin::backup;
 use crate::args::{Connection, ProjectArgs, RollbackArgs};
 use crate::client::connect;
 use crate::output::error::CliError;
@@ -16,7 +17,11 @@ pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<
     let cluster = connect::connect(&super::in_namespace(connection, &ProjectArgs::default()))?;
     let project = releases::find(&cluster, args.project_name.as_deref()).await?;
     let rollback = if args.with_data {
-        Box::pin(project.plan_data_rollback(args.number, args.data_before)).await?
+        let now = project.now().await?;
+        let at = args.at.as_deref().map(|text| backup::time(text, now));
+        let at = at.transpose().map_err(CliError::Usage)?;
+        let goal = DataGoal { number: args.number, before: args.data_before, at };
+        Box::pin(project.plan_data_rollback(goal)).await?
     } else {
         Box::pin(project.plan_rollback(args.number.map_or(Goal::Previous, Goal::Number))).await?
     };

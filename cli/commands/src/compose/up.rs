@@ -377,6 +377,7 @@ impl Request<'_> {
         let located = |error| target::locate(error, project, target);
         Box::pin(attempt.check(target, args.force)).await.map_err(located)?;
         Box::pin(prepared.images.send()).await?;
+        attempt.set_daily_points(prepared.conversion.has_daily_points);
         let options = Options {
             timeout: args.timeout,
             watch: args.watch.unwrap_or_default(),

@@ -1,3 +1,5 @@
+mod data;
+
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::volume::replicated::{CopyState, Health, RECORD, Record};

@@ -4,19 +4,21 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use skiff_api::alert::Format;
-use skiff_api::{Kind, Object};
-use skiff_engine::policy::backup::{self, drill, points, unsaved};
+use skiff_api::{Kind, Object, exclusive};
+use skiff_engine::policy::anonymous;
+use skiff_engine::policy::backup::{self, contents, drill, points, unsaved};
 use skiff_engine::policy::release::COMPOSE_PROJECT;
 use skiff_engine::policy::replicated::record_of;
+use skiff_objects::AnyObject as _;
 
-use super::{Data, Subject, holders, machines, subjects};
+use super::{Data, Subject, machines, subjects};
 use crate::alerts;
 use crate::applications::{pod_count, template_of};
 use crate::observe::{Answer, Context, Inquiry};
+use crate::rules::cluster::unprotected::SCHEDULE;
 use crate::text::{command, listed};
 
-const SCHEDULE: &str =
-    "skiff backup schedule offsite --to s3://BUCKET --s3-from-env --password-file FILE";
+const ADD_SERVER: &str = "skiff node add USER@HOST --server-role";
 
 /// A precaution that is missing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -83,7 +85,10 @@ pub fn missing(context: Context<'_>, only: Option<&str>) -> Vec<Precaution> {
         }
         all.extend(subject.workloads.iter().flat_map(|workload| unsaved_paths(workload)));
         if state.list(Kind::Node, None).nth(1).is_some() {
-            all.extend(subject.claims.iter().filter_map(|claim| one_copy(context, claim)));
+            // With two voters, the loss of either would stop the writes to a replicated volume.
+            if context.observed.voters.len() != 2 {
+                all.extend(subject.claims.iter().filter_map(|claim| one_copy(context, claim)));
+            }
             all.extend(
                 subject.workloads.iter().filter_map(|workload| one_replica(subject, workload)),
             );
@@ -118,10 +123,16 @@ fn of_cluster(context: Context<'_>, has_offsite: bool) -> Vec<Precaution> {
             "skiff alert add alive URL --format heartbeat",
         ),
         (
+            machines == 2 && observed.server_addresses.len().max(observed.voters.len()) < 2,
+            Lack::OneServer,
+            "Only one machine is a server, so `skiff cluster recover` could not go on with the other.",
+            ADD_SERVER,
+        ),
+        (
             machines > 2 && observed.voters.len() < 3,
             Lack::OneServer,
-            "Without one of its servers, the cluster replaces no pod.",
-            "skiff node add USER@HOST --server-role",
+            "With fewer than three servers, the loss of one machine can stop all failovers.",
+            ADD_SERVER,
         ),
         (
             machines > 1 && observed.gateways.len() == 1,
@@ -164,8 +175,8 @@ pub(super) fn unsaved_paths(workload: &Object) -> impl Iterator<Item = Precautio
 fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
     let state = &context.viewer.state;
     let key = claim.key();
-    let node = holders(state, claim).pop()?;
-    if record_of(state, key).is_some() {
+    let node = contents::holders(state, claim).pop()?;
+    if record_of(state, key).is_some() || anonymous::is_empty(&claim.to_value()) {
         return None;
     }
     let remedy = match claim.meta().labels.get(COMPOSE_PROJECT) {
@@ -175,20 +186,24 @@ fn one_copy(context: Context<'_>, claim: &Object) -> Option<Precaution> {
             key.name, key.namespace
         ),
     };
-    Some(lack(
-        Lack::OneCopy,
-        format!("The claim {}/{} is only on {node}.", key.namespace, key.name),
-        remedy,
-    ))
+    let mut summary = format!("The claim {}/{} is only on {node}.", key.namespace, key.name);
+    let mut voters = context.observed.voters.keys();
+    if let (Some(only), None) = (voters.next(), voters.next()) {
+        summary += &format!(" A copy keeps its data, but nothing fails over while {only} is down.");
+    }
+    Some(lack(Lack::OneCopy, summary, remedy))
 }
 
-/// A workload that takes a site's requests with one pod.
+/// A workload that takes a site's requests with one pod. A second one beside its files would be a second writer, on the
+/// same machine.
 fn one_replica(subject: &Subject<'_>, workload: &Object) -> Option<Precaution> {
     let key = workload.key();
     let is_routed = subject.application.routes.iter().any(|route| *route.service == *key.name)
         || (subject.workloads.len() == 1 && !subject.application.routes.is_empty());
-    let is_single =
-        key.kind == Kind::Deployment && pod_count(key.kind, &workload.to_value()).total == 1;
+    let value = workload.to_value();
+    let is_single = key.kind == Kind::Deployment
+        && pod_count(key.kind, &value).total == 1
+        && exclusive::written(value.pod(key.kind)?.spec()).next().is_none();
     let remedy = match workload.meta().labels.get(COMPOSE_PROJECT) {
         Some(_) => {
             format!("In the Compose file, under services.{}: deploy: {{replicas: 2}}", key.name)

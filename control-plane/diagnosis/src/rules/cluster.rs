@@ -12,6 +12,7 @@ mod releases;
 mod replication;
 mod settings;
 mod storage;
+pub(crate) mod unprotected;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -44,6 +45,7 @@ impl Classifier<'_> {
             all.extend(storage::find(state, self.now));
             all.extend(extensions::find(state));
             all.extend(backups::find(state, self.now));
+            all.extend(unprotected::find(state, self.now));
             all.extend(drills::find(state, self.now));
             all.extend(releases::find(state, self.now));
             all.extend(settings::find(state));

@@ -44,7 +44,7 @@ fn project() -> World {
         source: Source { files: vec!["stack.yml".into()], ..Source::default() },
         ..Release::default()
     };
-    let record = Record { items: vec![release(1), release(2)] };
+    let record = Record { items: vec![release(1), release(2)], ..Record::default() };
     world.put(
         Kind::ConfigMap,
         RECORD,

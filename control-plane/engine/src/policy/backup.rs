@@ -4,6 +4,7 @@
 pub mod catalog;
 pub mod clones;
 pub mod contents;
+pub mod daily;
 pub mod drill;
 mod location;
 pub mod points;

@@ -1,4 +1,4 @@
-//! Takes, restores and removes the restore points of releases. Each project has a repository of its own on each node
+//! Takes, restores and removes restore points. Each project has a repository of its own on each node
 //! with its data, so a point stores only what has changed, and no schedule's retention knows of it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use skiff_api::{Key, Kind, Object, volume};
 use skiff_backup::claim;
-use skiff_backup::space::{NoRoom, Summary};
+use skiff_backup::space::RESERVE_PERCENT;
 use skiff_backup::wire::Commit;
 use skiff_engine::controllers::storage::copies::staging::Goal;
 use skiff_engine::controllers::storage::copies::{self, exchange};
@@ -21,7 +21,7 @@ use super::policy::catalog::Coverage;
 use super::policy::release_points::{
     self, CopyContents, PointLocation, Points, ReleaseId, ReleasePoint,
 };
-use super::policy::{clones, contents};
+use super::policy::{clones, contents, daily};
 use super::volume::OnLeader;
 use super::{Access, Backups, UNRECORDED_DELAY, run, when_unlocked};
 use crate::api::exchange::{Caller, stage};
@@ -32,8 +32,8 @@ use crate::util::{now, stamper};
 
 /// The longest pause of the containers that write to a `local` claim, unless the user chooses another.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A later point is expected to add at most this part of its data, besides the growth.
-const CHANGED_SHARE: u64 = 10;
+/// The path of the snapshot that stays when all points are gone.
+const PLACEHOLDER: &str = "/empty";
 
 /// The project that a step is about.
 pub(super) struct Project {
@@ -41,16 +41,20 @@ pub(super) struct Project {
     pub namespace: String,
     pub name: String,
     pub progress: Progress,
+}
+
+/// The command that asks for a step.
+pub(super) struct Requester {
     pub lease: Option<LeaseId>,
     pub caller: Caller,
 }
 
 /// A claim that gets into a point.
-struct Subject {
-    claim: Object,
+pub(super) struct Subject {
+    pub claim: Object,
     volume: String,
-    node: String,
-    used: u64,
+    pub node: String,
+    pub used: u64,
 }
 
 /// The write that stores a record, and deletes the copies that it no longer needs. It keeps one that holds other data by now.
@@ -66,7 +70,7 @@ fn save_without(points: &Points, unneeded: &[CopyContents], state: &State) -> Op
 
 impl Backups {
     /// Changes a stored record. `change` returns the copies that are no longer needed.
-    async fn change_points(
+    pub(super) async fn change_points(
         &self,
         empty: &Points,
         change: impl Fn(&mut Points, &State) -> Vec<CopyContents>,
@@ -121,7 +125,7 @@ impl Backups {
     }
 
     /// Frees the space of the snapshots that belong to no point.
-    async fn tidy(&self, points: &Points) -> io::Result<()> {
+    pub(super) async fn tidy(&self, points: &Points) -> io::Result<()> {
         let needed: BTreeSet<_> = points
             .sources()
             .filter_map(|source| match source {
@@ -148,20 +152,26 @@ impl Backups {
 }
 
 async fn prune(repository: &Repository, needed: &BTreeSet<String>) -> io::Result<()> {
-    let all = repository.snapshots().await?;
+    let mut all = repository.snapshots().await?;
     let is_emptied = all.iter().all(|snapshot| !needed.contains(&snapshot.id));
-    let ids = all.into_iter().map(|snapshot| snapshot.id);
-    let unneeded: Vec<_> = ids.filter(|id| !needed.contains(id)).collect();
+    all.retain(|snapshot| snapshot.path != PLACEHOLDER && !needed.contains(&snapshot.id));
+    let unneeded: Vec<_> = all.into_iter().map(|snapshot| snapshot.id).collect();
     if !unneeded.is_empty() {
         repository.forget(&unneeded).await?;
     }
-    let progress = Progress::new();
     if is_emptied {
-        // A repository without any snapshot is taken for a damaged one, and is not pruned.
-        let new = NewSnapshot { time: now(), path: "/empty".into(), labels: BTreeMap::new() };
-        repository.store_blob(new, "empty", "\n".into(), &progress).await?;
+        add_placeholder(repository).await?;
     }
-    repository.prune(&progress).await.map(drop)
+    repository.prune(&Progress::new()).await.map(drop)
+}
+
+/// A repository without any snapshot is taken for a damaged one, and is not pruned.
+async fn add_placeholder(repository: &Repository) -> io::Result<()> {
+    if repository.snapshots().await?.iter().all(|snapshot| snapshot.path != PLACEHOLDER) {
+        let new = NewSnapshot { time: now(), path: PLACEHOLDER.into(), labels: BTreeMap::new() };
+        repository.store_blob(new, "empty", "\n".into(), &Progress::new()).await?;
+    }
+    Ok(())
 }
 
 impl Project {
@@ -176,7 +186,7 @@ impl Project {
         points.ok_or_else(|| io::Error::other("the namespace does not exist"))
     }
 
-    async fn change(
+    pub(super) async fn change(
         &self,
         change: impl Fn(&mut Points) -> Vec<CopyContents>,
     ) -> io::Result<Points> {
@@ -200,64 +210,44 @@ impl Project {
         })
     }
 
-    async fn check_space(
-        &self,
-        needed: BTreeMap<String, u64>,
-        purpose: &'static str,
-    ) -> io::Result<()> {
-        let client = self.backups.client()?;
-        for (node, bytes) in needed {
-            let summary = client.json::<Summary>(skiff_client::Request::get(Summary::path(&node)));
-            match summary.await.map_err(io::Error::other)?.check(&node, bytes, purpose) {
-                Err(error @ NoRoom::Short { .. }) => {
-                    return Err(io::Error::new(io::ErrorKind::StorageFull, error));
-                }
-                checked => checked.map_err(io::Error::other)?,
+    /// Those of the claims that have data and are not excluded.
+    pub(super) async fn subjects(&self, claims: BTreeSet<&String>) -> Vec<Subject> {
+        let state = self.state();
+        let mut subjects = Vec::new();
+        for name in claims {
+            if let Some(subject) = self.subject(&state, name)
+                && run::coverage(&self.backups, &state, &subject.claim).await == Coverage::Missing
+            {
+                subjects.push(subject);
             }
         }
-        Ok(())
+        subjects
     }
 
-    /// Fails unless the nodes have room for a point. If they have not, it first removes the points that are spare.
-    async fn find_room(&self, subjects: &[Subject]) -> io::Result<()> {
-        let purpose = "the restore point";
-        let points = self.read(&self.state())?;
-        let checked = self.check_space(growth(&points, subjects), purpose).await;
-        let is_short =
-            checked.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
-        if !is_short || points.items.len() <= release_points::KEPT {
-            return checked;
-        }
-        let make_room = |points: &mut Points, state: &State| points.make_room(state, now());
-        let points = self.backups.change_points(&points, make_room).await?;
-        self.backups.tidy(&points).await?;
-        self.check_space(growth(&points, subjects), purpose).await
-    }
-
-    /// Saves the claims that have data and are not excluded. The clone of a rehearsal gets no point.
+    /// Takes the point of a release. The clone of a rehearsal gets none.
     pub(super) async fn take(
         &self,
         before: ReleaseId,
         claims: &[String],
         pause_max: Option<Duration>,
     ) -> io::Result<Option<ReleasePoint>> {
-        let state = self.state();
-        let mut subjects = Vec::new();
-        for subject in claims
-            .iter()
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .filter_map(|name| self.subject(&state, name))
-        {
-            let coverage = run::coverage(&self.backups, &state, &subject.claim).await;
-            if coverage == Coverage::Missing {
-                subjects.push(subject);
-            }
-        }
-        if subjects.is_empty() || clones::is_drill(&state, &self.namespace) {
+        let subjects = self.subjects(claims.iter().collect()).await;
+        if subjects.is_empty() || clones::is_drill(&self.state(), &self.namespace) {
             return Ok(None);
         }
         self.find_room(&subjects).await?;
+        let point = ReleasePoint { before, ..ReleasePoint::default() };
+        self.fill(point, &subjects, pause_max, |_| true).await.map(Some)
+    }
+
+    /// Saves the claims in a point, and records that if it `is_sound` then. Otherwise its snapshots are removed later.
+    pub(super) async fn fill(
+        &self,
+        mut point: ReleasePoint,
+        subjects: &[Subject],
+        pause_max: Option<Duration>,
+        is_sound: impl Fn(&State) -> bool,
+    ) -> io::Result<ReleasePoint> {
         let location =
             |points: &Points, node: &str| format!("node/{node}/{}", points.repository_name);
         let intent = |points: &mut Points| {
@@ -272,26 +262,37 @@ impl Project {
         };
         let untidy = self.read(&self.state())?.untidy;
         let points = self.change(intent).await?;
-        let mut point = ReleasePoint { before, time: now().rfc3339(), claims: BTreeMap::new() };
+        point.time = now().rfc3339();
+        let limit = if point.is_daily { daily::PAUSE_MAX } else { PAUSE_MAX };
         for node in subjects.iter().map(|subject| subject.node.clone()).collect::<BTreeSet<_>>() {
             let location = location(&points, &node);
             let repository = self.backups.open_points(&points, &location, true).await?;
+            if point.is_daily {
+                // It may have to go when the disk has no room for that.
+                add_placeholder(&repository).await?;
+            }
             for subject in subjects.iter().filter(|subject| subject.node == node) {
                 let name = subject.claim.key().name.to_string();
+                let pause_max =
+                    pause_max.unwrap_or_else(|| contents::pause_max(&subject.claim, limit));
                 let saved = self.save(&repository, &location, subject, pause_max).await;
                 let source =
                     saved.map_err(|error| io::Error::other(format!("claim {name}: {error}")))?;
                 point.claims.insert(name, source);
             }
         }
-        let record = |points: &mut Points| {
+        let record = |points: &mut Points, state: &State| {
+            if !is_sound(state) {
+                return Vec::new();
+            }
             points.untidy.clone_from(&untidy);
-            let unneeded = points.drop_points(|_, point| point.before == before);
-            points.items.push(point.clone());
+            points.daily_failure.take_if(|_| point.is_daily);
+            let unneeded = points.drop_points(|_, other| other.before == point.before);
+            points.add(point.clone());
             unneeded
         };
-        self.change(record).await?;
-        Ok(Some(point))
+        self.backups.change_points(&points, record).await?;
+        Ok(point)
     }
 
     async fn save(
@@ -299,15 +300,15 @@ impl Project {
         repository: &Repository,
         location: &str,
         subject: &Subject,
-        pause_max: Option<Duration>,
+        pause_max: Duration,
     ) -> io::Result<PointLocation> {
-        let pause_max = pause_max.or(Some(contents::pause_max(&subject.claim, PAUSE_MAX)));
         let new = || NewSnapshot {
             time: now(),
             path: format!("/volumes/{}/{}", self.namespace, subject.claim.key().name),
             labels: BTreeMap::new(),
         };
-        let store = || repository.back_up_volume(&subject.volume, new(), pause_max, &self.progress);
+        let store =
+            || repository.back_up_volume(&subject.volume, new(), Some(pause_max), &self.progress);
         let snapshot = when_unlocked(&self.progress, store).await?;
         match snapshot.warnings.first() {
             Some(warning) => Err(io::Error::other(super::shorten(warning))),
@@ -344,7 +345,7 @@ impl Project {
                 *sum = sum.saturating_add(*bytes);
             }
         }
-        self.check_space(needed, "the rollback").await?;
+        self.backups.check_space(needed, RESERVE_PERCENT, "the rollback").await?;
         let mut opened = BTreeMap::new();
         for (name, source) in &point.claims {
             let PointLocation::Snapshot { repository, id, .. } = source else {
@@ -392,6 +393,7 @@ impl Project {
         release: ReleaseId,
         by: ReleaseId,
         writes: Vec<Request>,
+        requester: &Requester,
     ) -> io::Result<exchange::Replaced> {
         let points = self.read(&self.state())?;
         let mut exchange = exchange::Exchange {
@@ -423,14 +425,15 @@ impl Project {
             points.items.retain(|point| !is_used_up(point));
             points.items.push(ReleasePoint {
                 before: by,
+                is_daily: false,
                 time: now().rfc3339(),
                 claims: self.replaced_by(state, &exchange),
             });
             Ok(points.save(state, &mut stamper()))
         };
-        let leases = self.lease.iter().cloned().collect();
+        let leases = requester.lease.iter().cloned().collect();
         let commit = Commit { exchanges: vec![exchange.clone()], writes, leases };
-        let replaced = Box::pin(self.caller.commit(&commit, record)).await;
+        let replaced = Box::pin(requester.caller.commit(&commit, record)).await;
         Ok(replaced.map_err(|status| io::Error::other(status.message))?.pop().unwrap_or_default())
     }
 
@@ -453,29 +456,14 @@ impl Project {
 
     /// Deletes all points, and frees their space.
     pub(super) async fn purge(&self) -> io::Result<()> {
-        if self.read(&self.state())?.password.is_empty() {
+        if self.state().get(&self.read(&self.state())?.key()).is_none() {
             return Ok(());
         }
-        let points = self.change(|points| points.drop_points(|_, _| true)).await?;
+        let clear = |points: &mut Points| {
+            points.daily_failure = None;
+            points.drop_points(|_, _| true)
+        };
+        let points = self.change(clear).await?;
         self.backups.tidy(&points).await
     }
-}
-
-/// The bytes that a point is expected to add on each node.
-fn growth(points: &Points, subjects: &[Subject]) -> BTreeMap<String, u64> {
-    let mut needed = BTreeMap::<String, u64>::new();
-    for subject in subjects {
-        let earlier =
-            points.items.iter().filter_map(|point| point.claims.get(&*subject.claim.key().name));
-        let sizes = earlier.filter_map(|source| match source {
-            PointLocation::Snapshot { repository, bytes, .. } => {
-                (release_points::node_of(repository)? == subject.node).then_some(*bytes)
-            }
-            PointLocation::Replaced(_) => None,
-        });
-        let stored = sizes.max().unwrap_or(0).min(subject.used);
-        let sum = needed.entry(subject.node.clone()).or_default();
-        *sum = sum.saturating_add(subject.used - stored + stored / CHANGED_SHARE);
-    }
-    needed
 }

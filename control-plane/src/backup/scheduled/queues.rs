@@ -7,6 +7,7 @@ use std::mem::discriminant;
 use skiff_api::{Key, Kind, Millis};
 use skiff_engine::State;
 use skiff_engine::controllers::storage::tasks::{self, VolumeTask};
+use skiff_engine::policy::release::PREFIX;
 use skiff_util::ticks::next_tick;
 use tokio::task::JoinError;
 use tokio::time::Instant;
@@ -27,15 +28,21 @@ enum Job {
     Drill(String),
     /// The removal of expired restore points of the project with this record.
     Points(Key),
+    /// The daily restore point of the project with this record of releases.
+    Daily(Key),
+    /// The removal of daily points from this node, if its disk is short.
+    Room(String),
     Volume(VolumeJob),
 }
 
-/// The schedules share one queue, as do the drills, and each node has one for each kind of task.
+/// The schedules share one queue, as do the drills and the daily points, and each node has one for each kind of task.
 #[derive(PartialEq, Eq, Hash)]
 enum Queue {
     Schedules,
     Drills,
     Points,
+    Daily,
+    Room(String),
     Remove(String),
     Measure(String),
     Backup(String),
@@ -77,9 +84,16 @@ fn due(state: &State, now: Millis) -> HashMap<Queue, Vec<Job>> {
     let mut queues = HashMap::from([(Queue::Schedules, runs.into_iter().collect::<Vec<_>>())]);
     let drills = policy::drill::due(state, now).map(|(namespace, _)| Job::Drill(namespace.into()));
     queues.insert(Queue::Drills, drills.collect());
-    let untidy =
-        policy::release_points::all(state).filter(|points| points.needs_cleaning(state, now));
+    let points: Vec<_> = policy::release_points::all(state).collect();
+    let untidy = points.iter().filter(|points| points.needs_cleaning(state, now));
     queues.insert(Queue::Points, untidy.map(|points| Job::Points(points.key())).collect());
+    let records =
+        state.list(Kind::ConfigMap, None).filter(|map| map.key().name.starts_with(PREFIX));
+    let daily = records.filter_map(|record| policy::daily::due(state, record.key(), now));
+    queues.insert(Queue::Daily, daily.map(|covered| Job::Daily(covered.record)).collect());
+    for node in policy::daily::nodes(state, &points) {
+        queues.insert(Queue::Room(node.clone()), vec![Job::Room(node)]);
+    }
     for volume in state.list(Kind::PersistentVolume, None) {
         for task in tasks::due(state, volume, now) {
             let queue = match &task {
@@ -101,6 +115,8 @@ async fn work(backups: Backups, jobs: Vec<Job>) -> Delays {
             Job::Schedule(name) => Box::pin(backups.run_and_record(name)).await,
             Job::Drill(namespace) => Box::pin(backups.drill(namespace)).await,
             Job::Points(key) => Box::pin(backups.clean_points(key)).await,
+            Job::Daily(record) => Box::pin(backups.take_daily_point(record)).await,
+            Job::Room(node) => Box::pin(backups.keep_room(node)).await,
             Job::Volume(job) => Box::pin(volume::perform(&backups.transfer, job)).await,
         };
         delays.insert(job, Instant::now() + delay);

@@ -19,7 +19,7 @@ use skiff_engine::rbac::Action;
 use skiff_records::lease::{LEASE_PARAMETER, LeaseId};
 use tokio::sync::OwnedMutexGuard;
 
-use super::points::Project;
+use super::points::{Project, Requester};
 use super::{Backups, policy};
 use crate::api::{Api, exchange::Caller};
 use crate::http::failure::{ErrorResponse, read};
@@ -76,11 +76,10 @@ pub(super) async fn serve(
         namespace: namespace.to_owned(),
         name: name.to_owned(),
         progress: progress.clone(),
-        lease,
-        caller: Caller { api, who, request },
     };
+    let requester = Requester { lease, caller: Caller { api, who, request } };
     let work = async move {
-        let result = Box::pin(project.perform(step)).await;
+        let result = Box::pin(project.perform(step, &requester)).await;
         let result = result.map_err(|error| bad_request(error.to_string()))?;
         Ok(Value::from_iter([("result", result)]))
     };
@@ -88,7 +87,7 @@ pub(super) async fn serve(
 }
 
 impl Project {
-    async fn perform(&self, step: ReleaseData) -> io::Result<Value> {
+    async fn perform(&self, step: ReleaseData, requester: &Requester) -> io::Result<Value> {
         let _turn = if matches!(
             step,
             ReleaseData::List | ReleaseData::IsUntouched(_) | ReleaseData::IsEmpty(_)
@@ -98,7 +97,7 @@ impl Project {
             Some(self.backups.turns.take(&self.namespace).await)
         };
         Ok(match step {
-            ReleaseData::List => json!(self.read(&self.state())?.items),
+            ReleaseData::List => json!(self.read(&self.state())?.iter().collect::<Vec<_>>()),
             ReleaseData::Take { before, claims, pause_max_millis } => {
                 json!(
                     self.take(before, &claims, pause_max_millis.map(Duration::from_millis)).await?
@@ -106,7 +105,7 @@ impl Project {
             }
             ReleaseData::Stage(point) => self.stage(point).await?.into(),
             ReleaseData::Switch { point, by, writes } => {
-                json!(self.switch(point, by, writes).await?)
+                json!(self.switch(point, by, writes, requester).await?)
             }
             ReleaseData::IsUntouched(pod) => self.is_untouched(&pod).await?.into(),
             ReleaseData::IsEmpty(claim) => self.is_empty(&claim).await?.into(),

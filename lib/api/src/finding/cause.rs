@@ -336,6 +336,11 @@ pub enum Cause {
     RestoreUnfinished,
     /// A stored [annotation](annotations.md) has an invalid value, and so has no effect. Severity: warning.
     InvalidSetting,
+    /// A project's [daily restore point](releases.md#daily-restore-points) could not be taken, as when it needs a pause of
+    /// over a second or the disk is short. Severity: warning.
+    DailyPointFailed,
+    /// Data in a namespace has had no [backup](backup.md#data-without-a-backup) off its machine for a week. Severity: warning.
+    NotBackedUp,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
     Unknown = 136,

@@ -55,6 +55,8 @@ impl Cause {
             Self::CertificateExpiring => "Certificate near expiry",
             Self::BackupFailed => "Backup failed",
             Self::BackupOverdue => "Backup overdue",
+            Self::NotBackedUp => "Data without a backup",
+            Self::DailyPointFailed => "No daily restore point",
             Self::RetentionBlocked => "Retention blocked",
             Self::DrillFailed => "Restore drill failed",
             Self::DrillOverdue => "Restore drill overdue",

@@ -88,6 +88,8 @@ table! {
         "The target of its [volume backups](backup.md#volume-backups)");
     BACKUP_EVERY: Span = protection(volume::BACKUP_EVERY, &[Kind::PersistentVolume], Span("1ms", "24h"), "",
         "Their interval");
+    EXTERNAL_BACKUPS: Flag = row("skiff.io/external-backups", &[Kind::Namespace], Flag, "false",
+        "Another tool saves its data, so [a lack of backups](backup.md#data-without-a-backup) is no finding");
     CLONE_TTL: Lifetime = row("skiff.io/clone-ttl", &[Kind::Namespace], Lifetime("for no end"), "",
         "The lifetime of a [clone](backup.md#expiry)");
 }

@@ -6,7 +6,7 @@ use super::text;
 pub(crate) const FIELD: &str = "x-skiff";
 
 /// The keys at the top of a file.
-pub(crate) const OF_PROJECT: [&str; 1] = ["namespace"];
+pub(crate) const OF_PROJECT: [&str; 2] = ["namespace", "daily-points"];
 pub(crate) const OF_SERVICE: [&str; 11] = [
     "host",
     "port",
@@ -33,9 +33,12 @@ pub(super) fn take<'r>(outer: &mut Fields<'r>, known: &[&str]) -> Fields<'r> {
     fields
 }
 
-/// Consumes the `x-skiff` at the top of a file, which the commands have read before.
-pub(super) fn check_project(file: &mut Fields<'_>) {
-    if let Some(item) = take(file, &OF_PROJECT).take("namespace") {
+/// Consumes the `x-skiff` at the top of a file, whose namespace the commands have read before. Returns whether the
+/// project gets daily restore points.
+pub(super) fn take_project(file: &mut Fields<'_>) -> bool {
+    let mut fields = take(file, &OF_PROJECT);
+    if let Some(item) = fields.take("namespace") {
         item.read("a name of lowercase letters, digits and inner dashes", text::namespace);
     }
+    fields.take("daily-points").is_none_or(|item| item.is_on())
 }

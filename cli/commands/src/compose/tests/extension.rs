@@ -34,6 +34,7 @@ fn a_wrong_key_or_value_is_an_error() {
     for (file, expected) in [
         (service("") + "\nx-skiff: {namespaces: a}", "has only namespace"),
         (service("") + "\nx-skiff: {namespace: My_Shop}", "lowercase letters"),
+        (service("") + "\nx-skiff: {daily-points: 5}", "true or false"),
         (service("redirect-from: a.org"), "needs a host"),
         (service("host: a.org, redirect-from: A.org"), "in both"),
         (service("host: a.org, max-body: large"), "not a size"),

@@ -14,8 +14,10 @@ use skiff_objects::{
 use super::catalog::Coverage;
 use super::{NAMESPACE, PASSWORD, SCHEDULE, clones, drill};
 use crate::State;
+use crate::policy::anonymous;
 use crate::policy::extension::AUTHENTICATION;
 use crate::policy::network::floating::POOLS;
+use crate::policy::replicated::record_of;
 use crate::policy::volume::{active_users, bound_volume, is_ready, managed_location};
 
 /// The `spec.volumeName` of a restored claim until it has its data. No volume has this name, so no pod starts.
@@ -142,6 +144,26 @@ pub fn coverage(state: &State, claim: &PersistentVolumeClaim) -> Coverage {
         None if !had_data => Coverage::Empty,
         Some(_) | None => Coverage::Missing,
     }
+}
+
+/// Whether a claim has a volume with data that a backup would copy.
+#[must_use]
+pub fn has_data_to_save(state: &State, claim: &Object) -> bool {
+    let value = claim.parse::<PersistentVolumeClaim>();
+    coverage(state, &value) == Coverage::Missing
+        && bound_volume(state, &value).is_some()
+        && !anonymous::is_empty(&value)
+}
+
+/// The nodes that hold a claim's current data. None if it has no data yet, or if Skiff does not store it.
+#[must_use]
+pub fn holders(state: &State, claim: &Object) -> Vec<String> {
+    if let Some(record) = record_of(state, claim.key()) {
+        return record.healthy().map(str::to_owned).collect();
+    }
+    let stored = bound_volume(state, &claim.to_value()).map(Object::to_value);
+    let managed = stored.filter(|volume| is_managed(PersistentVolume::of(volume)));
+    managed.as_ref().and_then(volume::node).map(str::to_owned).into_iter().collect()
 }
 
 fn never_had_an_image(volume: &Value) -> bool {

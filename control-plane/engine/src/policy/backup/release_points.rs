@@ -1,4 +1,4 @@
-//! The restore points of a project's releases. Only servers write their record, a Secret with a reserved name, so a user
+//! The restore points of a project. Only servers write their record, a Secret with a reserved name, so a user
 //! can restore nothing but the data of the own namespace.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,11 +13,11 @@ use skiff_api::{Key, Kind, Millis, Object};
 pub use skiff_records::points::{CopyContents, PointLocation, ReleaseId, ReleasePoint};
 
 use super::points::{Point, Standing};
-use super::{Damaged, Location, NAMESPACE};
+use super::{Damaged, Location, NAMESPACE, daily};
 use crate::policy::release;
 use crate::{Draft, Stamper, State, Write};
 
-/// The start of a point's location in the catalogue. The project and the release's number follow.
+/// The start of a point's location in the catalogue. The project follows, and the release's number or the time of a daily point.
 pub const LOCATION: &str = "release/";
 /// The start of the name of a project's record.
 const PREFIX: &str = "skiff-backup-points-";
@@ -42,8 +42,12 @@ pub struct Points {
     pub repository_name: String,
     /// The password of those repositories.
     pub password: String,
-    /// The points, oldest first.
+    /// The points of releases, oldest first.
     pub items: Vec<ReleasePoint>,
+    /// The daily points, oldest first. They have their own list, so that no version of the server counts them among those.
+    pub daily: Vec<ReleasePoint>,
+    /// Why the last attempt at a daily point has failed.
+    pub daily_failure: Option<daily::Failure>,
     /// The copies that a rollback has reserved and not yet used, by claim, and whether each is filled.
     pub staged: BTreeMap<String, (CopyContents, bool)>,
     /// The repositories that may have snapshots which belong to no point.
@@ -109,7 +113,8 @@ impl Points {
     /// The write that stores it. The record of a deleted namespace is removed once it is empty.
     pub fn save(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
         let key = self.key();
-        let is_empty = self.items.is_empty() && self.staged.is_empty() && self.untidy.is_empty();
+        let is_empty =
+            self.iter().next().is_none() && self.staged.is_empty() && self.untidy.is_empty();
         if is_empty && self.is_orphaned(state) {
             return state.get(&key).map(Write::remove);
         }
@@ -124,15 +129,25 @@ impl Points {
         namespace.is_none_or(|namespace| namespace.meta().uid.as_str() != self.namespace_uid)
     }
 
-    /// The point of a release.
+    /// The points of releases, and then the daily ones.
+    pub fn iter(&self) -> impl Iterator<Item = &ReleasePoint> {
+        self.items.iter().chain(&self.daily)
+    }
+
+    /// Adds a point as the newest of its kind.
+    pub fn add(&mut self, point: ReleasePoint) {
+        if point.is_daily { &mut self.daily } else { &mut self.items }.push(point);
+    }
+
+    /// The point with this identity.
     #[must_use]
     pub fn before(&self, release: ReleaseId) -> Option<&ReleasePoint> {
-        self.items.iter().find(|point| point.before == release)
+        self.iter().find(|point| point.before == release)
     }
 
     /// The data of all points.
     pub fn sources(&self) -> impl Iterator<Item = &PointLocation> {
-        self.items.iter().flat_map(|point| point.claims.values())
+        self.iter().flat_map(|point| point.claims.values())
     }
 
     /// Removes the points that `is_dropped`, and the staged copies. Returns the copies that are no longer needed.
@@ -142,9 +157,10 @@ impl Points {
     ) -> Vec<CopyContents> {
         let staged = std::mem::take(&mut self.staged).into_values();
         let mut unneeded: Vec<_> = staged.map(|(held, _)| held).collect();
-        for (index, point) in std::mem::take(&mut self.items).into_iter().enumerate() {
+        let all = [std::mem::take(&mut self.items), std::mem::take(&mut self.daily)];
+        for (index, point) in all.into_iter().flatten().enumerate() {
             if !is_dropped(index, &point) {
-                self.items.push(point);
+                self.add(point);
                 continue;
             }
             for source in point.claims.into_values() {
@@ -179,7 +195,10 @@ impl Points {
             .unwrap_or_default();
         let clean: Vec<_> = record.first_changes_of_data().map(ReleaseId::from).collect();
         self.drop_points(|index, point| {
-            let age = now.since(Millis::parse(&point.time).unwrap_or_default());
+            let age = now.since(point.taken());
+            if point.is_daily {
+                return is_orphaned || age > daily::LIFE;
+            }
             // A rollback finds a point only through its release.
             let is_listed = record.items.iter().any(|release| point.before == release.into());
             let is_spare = index < surplus && (age >= recent || !is_listed);
@@ -192,19 +211,26 @@ impl Points {
     pub fn needs_cleaning(&self, state: &State, now: Millis) -> bool {
         let mut cleaned = self.clone();
         cleaned.expire(state, now);
-        let record = release::key(Kind::ConfigMap, &self.namespace, &self.project);
         let has_waste = cleaned != *self || !self.untidy.is_empty();
-        self.is_orphaned(state) || has_waste && !release::is_held(state, &record, now)
+        self.is_orphaned(state) || has_waste && !self.is_held(state, now)
+    }
+
+    /// Whether a command is at work on the project.
+    #[must_use]
+    pub fn is_held(&self, state: &State, now: Millis) -> bool {
+        release::is_held(state, &release::key(Kind::ConfigMap, &self.namespace, &self.project), now)
     }
 
     /// Its entries in the catalogue. Replaced volumes are there in their own right.
     pub(super) fn entries(&self, state: &State) -> Vec<Point> {
         let mut entries = Vec::new();
-        for point in self.items.iter().filter(|_| !self.is_orphaned(state)) {
+        for point in self.iter().filter(|_| !self.is_orphaned(state)) {
+            let name =
+                if point.is_daily { point.time.clone() } else { point.before.number.to_string() };
             for (claim, source) in &point.claims {
                 entries.extend(source.repository().map(|repository| Point {
                     claim: format!("{}/{claim}", self.namespace),
-                    location: format!("{LOCATION}{}/{}", self.project, point.before.number),
+                    location: format!("{LOCATION}{}/{name}", self.project),
                     role: Role::Copy,
                     taken: point.time.clone(),
                     node: node_of(repository),
@@ -263,6 +289,20 @@ mod tests {
         assert_eq!(kept(1, Points::make_room), [3, 4, 6, 7, 8]);
         assert_eq!(kept(49, Points::expire), [3, 4, 6, 7, 8]);
         assert_eq!(kept(1000, Points::expire), [3, 4]);
+    }
+
+    #[test]
+    fn daily_points_last_five_days_and_displace_no_other() {
+        let day = |number: i64| Millis(number * 86_400_000);
+        let world = World::new(1);
+        let mut points = Points::of(&world.state, "d", "app").unwrap().unwrap();
+        for number in 1..=7 {
+            let time = day(number).rfc3339();
+            points.add(ReleasePoint { time, is_daily: number > 1, ..ReleasePoint::default() });
+        }
+        points.expire(&world.state, day(7).after(Duration::from_secs(1)));
+        let kept: Vec<_> = points.iter().map(ReleasePoint::taken).collect();
+        assert_eq!(kept, [1, 3, 4, 5, 6, 7].map(day));
     }
 
     #[test]

@@ -102,7 +102,12 @@ fn plan_return(task: Task, cluster: &Cluster) -> Option<(Decision, Promise)> {
     let goal = match task {
         Task::Undo => Goal::Before(basis.record.items.last()?.number),
         Task::RollbackWithData => {
-            choice = back_with_data::choose(&basis.record, &cluster.points.items, None, None).ok();
+            choice = back_with_data::choose(
+                &basis.record,
+                &cluster.points.items,
+                back_with_data::DataGoal::default(),
+            )
+            .ok();
             Goal::Number(choice?.to)
         }
         _ => Goal::Previous,
