@@ -153,11 +153,12 @@ impl Project {
     ) -> Result<(), Error> {
         let mut comparison = Comparison::new(basis, target);
         while !force && let Err(loss) = comparison.check_data() {
-            match &loss.before {
-                Data::Claim(name) if self.is_empty(basis, name).await => {
-                    comparison.note_empty(name)
-                }
-                _ => return Err(Refusal::DataLeftBehind(loss).into()),
+            if let Data::Claim(name) = &loss.before
+                && self.is_empty(basis, name).await
+            {
+                comparison.note_empty(name);
+            } else {
+                return Err(Refusal::DataLeftBehind(loss).into());
             }
         }
         let mut others = Vec::new();
