@@ -240,22 +240,7 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
     shared.names.check(&shared.networks, remarks);
     shared.dependencies = drafts.iter().flat_map(|draft| draft.after.clone()).collect();
     shared.binds = Binds::of(&drafts, &shared.volumes, context);
-    let names: BTreeSet<_> = drafts.iter().map(|draft| draft.name.clone()).collect();
-    let mut steps = Vec::new();
-    for draft in drafts {
-        let spot = draft.fields.spot.clone();
-        let after = draft.after.clone();
-        let (hooks, unit) = service::unit(draft, context, &mut shared);
-        if let Some(hook) = hooks.iter().find(|hook| names.contains(&hook.name)) {
-            let text =
-                format!("a step of pre_start is named {}, like a service; rename that", hook.name);
-            remarks.error(&spot, text);
-        }
-        steps.extend(pre_start::in_order(hooks, OrderedService { unit, after }));
-    }
-    if context.target.is_up {
-        steps.iter_mut().for_each(OrderedService::record_dependencies);
-    }
+    let steps = steps(drafts, context, &mut shared, remarks);
     let wishes = std::mem::take(&mut shared.volumes.wishes);
     let moves = std::mem::take(&mut shared.volumes.moves);
     let objects = [
@@ -276,6 +261,32 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
     };
     selection::narrow(&mut conversion, context.target, remarks);
     conversion
+}
+
+/// Converts the services, each after the steps of its `pre_start`.
+fn steps(
+    drafts: Vec<Draft<'_>>,
+    context: &Context<'_>,
+    shared: &mut Shared<'_>,
+    remarks: &Diagnostics,
+) -> Vec<OrderedService> {
+    let names: BTreeSet<_> = drafts.iter().map(|draft| draft.name.clone()).collect();
+    let mut steps = Vec::new();
+    for draft in drafts {
+        let spot = draft.fields.spot.clone();
+        let after = draft.after.clone();
+        let (hooks, unit) = service::unit(draft, context, shared);
+        if let Some(hook) = hooks.iter().find(|hook| names.contains(&hook.name)) {
+            let text =
+                format!("a step of pre_start is named {}, like a service; rename that", hook.name);
+            remarks.error(&spot, text);
+        }
+        steps.extend(pre_start::in_order(hooks, OrderedService { unit, after }));
+    }
+    if context.target.is_up {
+        steps.iter_mut().for_each(OrderedService::record_dependencies);
+    }
+    steps
 }
 
 /// Selects the enabled services and consumes the fields that relate them to each other: networks, names, volumes and
