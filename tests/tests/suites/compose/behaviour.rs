@@ -95,7 +95,7 @@ fn names_ports_health_and_data_are_as_in_docker() {
 
     let reader = format!(
         "name: shop\nvolumes: {{data: }}\nservices:
-  reader: {{image: {BUSYBOX}, restart: 'no', command: cat /d/starts, volumes: ['data:/d']}}"
+  reader: {{image: {BUSYBOX}, restart: 'no', command: cat /d/starts, volumes: ['data:/d:ro']}}"
     );
     let _file = cluster.file("compose.yaml", &reader);
     compose("up").ok();

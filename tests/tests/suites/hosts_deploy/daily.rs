@@ -6,8 +6,9 @@ use skiff_tests::developer::Developer;
 
 use super::releases::run;
 
-/// `hours N` sets the server's clock that far ahead. `points N` waits until the project has that many daily points.
-const FUNCTIONS: &str = r#"hours() { echo "+$1h" >~/clock.new; mv ~/clock.new ~/clock; }
+/// `hours N` sets the server's clock that far ahead, and waits until its cached offset has expired. `points N`
+/// waits until the project has that many daily points.
+const FUNCTIONS: &str = r#"hours() { echo "+$1h" >~/clock.new; mv ~/clock.new ~/clock; sleep 2.5; }
     soon() { for _ in $(seq 600); do ("$@") >~/tries 2>&1 && return; sleep 0.5; done; cat ~/tries; skiff status; exit 1; }
     has_points() { skiff releases 2>&1 | tee ~/listed; [ "$(grep -c ' ago$' ~/listed)" = $1 ]; }
     points() { soon has_points $1; }"#;

@@ -1,6 +1,6 @@
 //! What Docker keeps for a container, Skiff keeps for a Compose service: its addresses, its hostname and its machine.
 
-use skiff_tests::cluster::{Cluster, UP_MAX};
+use skiff_tests::cluster::UP_MAX;
 use skiff_tests::developer::{Developer, HOST};
 use skiff_tests::given::BUSYBOX;
 
@@ -149,12 +149,14 @@ fn a_service_weighs_at_least_as_much_as_a_docker_container() {
 
 #[test]
 fn a_project_that_needs_more_addresses_than_are_free_is_refused_beforehand() {
-    let cluster = Cluster::server_with(&["--service-cidr", "10.43.0.0/24"]);
-    let service = "{image: app, deploy: {replicas: 200}}";
-    let file = cluster.file("compose.yaml", &format!("services: {{a: {service}, b: {service}}}"));
-    let refusal = cluster.skiff(&format!("compose up -f {file} -p large --timeout 5s")).refused();
-    assert!(refusal.contains("10.43.0.0/24 is full"), "{refusal}");
-    assert_eq!(cluster.skiff("get deployments -o name").ok(), "");
+    // Each service fits into the range of 65,536 addresses.
+    let service = |number| format!("  s{number}: {{image: IMAGE, deploy: {{replicas: 1000}}}}\n");
+    let services: String = (0..66).map(service).collect();
+    let developer = with_nodes(1, &format!("services:\n{services}"));
+    run(
+        &developer,
+        r#"fails '/16 is full' skiff compose up; same "$(skiff get deployments -o name)" ''"#,
+    );
 }
 
 mod full {
