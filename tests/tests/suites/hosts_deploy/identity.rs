@@ -1,6 +1,6 @@
 //! What Docker keeps for a container, Skiff keeps for a Compose service: its addresses, its hostname and its machine.
 
-use skiff_tests::cluster::UP_MAX;
+use skiff_tests::cluster::{Cluster, UP_MAX};
 use skiff_tests::developer::{Developer, HOST};
 use skiff_tests::given::BUSYBOX;
 
@@ -149,14 +149,16 @@ fn a_service_weighs_at_least_as_much_as_a_docker_container() {
 
 #[test]
 fn a_project_that_needs_more_addresses_than_are_free_is_refused_beforehand() {
-    // Each service fits into the range of 65,536 addresses.
-    let service = |number| format!("  s{number}: {{image: IMAGE, deploy: {{replicas: 1000}}}}\n");
-    let services: String = (0..66).map(service).collect();
-    let developer = with_nodes(1, &format!("services:\n{services}"));
-    run(
-        &developer,
-        r#"fails '/16 is full' skiff compose up; same "$(skiff get deployments -o name)" ''"#,
-    );
+    let cluster = Cluster::dev(1);
+    cluster.docker.busybox_image(BUSYBOX);
+    // Each service fits into the range of 4,096 addresses.
+    let service =
+        |number| format!("  s{number}: {{image: {BUSYBOX}, deploy: {{replicas: 1000}}}}\n");
+    let services: String = (0..5).map(service).collect();
+    let file = cluster.file("compose.yaml", &format!("services:\n{services}"));
+    let refusal = cluster.skiff(&format!("compose up -f {file} -p large --timeout 5s")).refused();
+    assert!(refusal.contains("/20 is full"), "{refusal}");
+    assert_eq!(cluster.skiff("get deployments -o name").ok(), "");
 }
 
 mod full {
