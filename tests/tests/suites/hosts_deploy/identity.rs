@@ -149,15 +149,15 @@ fn a_service_weighs_at_least_as_much_as_a_docker_container() {
 
 #[test]
 fn a_project_that_needs_more_addresses_than_are_free_is_refused_beforehand() {
-    let cluster = Cluster::dev(1);
+    let mut cluster = Cluster::server_with(&["--service-cidr", "10.47.255.0/24"]);
+    // A node must have seen the image.
     cluster.docker.busybox_image(BUSYBOX);
-    // Each service fits into the range of 4,096 addresses.
-    let service =
-        |number| format!("  s{number}: {{image: {BUSYBOX}, deploy: {{replicas: 1000}}}}\n");
-    let services: String = (0..5).map(service).collect();
-    let file = cluster.file("compose.yaml", &format!("services:\n{services}"));
+    cluster.add_agent("node-1");
+    cluster.wait_for_nodes(1);
+    let service = format!("{{image: '{BUSYBOX}', deploy: {{replicas: 200}}}}");
+    let file = cluster.file("compose.yaml", &format!("services: {{a: {service}, b: {service}}}"));
     let refusal = cluster.skiff(&format!("compose up -f {file} -p large --timeout 5s")).refused();
-    assert!(refusal.contains("/20 is full"), "{refusal}");
+    assert!(refusal.contains("10.47.255.0/24 is full"), "{refusal}");
     assert_eq!(cluster.skiff("get deployments -o name").ok(), "");
 }
 
