@@ -134,10 +134,20 @@ async fn docker_project(
     let project = &json!(query.get("project").unwrap_or_default());
     let state = cluster.store.state();
     let nodes = &cluster.nodes;
-    let answers = candidates(&state, namespace, &Question::default()).into_iter().map(|node| async move {
+    let mut asked = candidates(&state, namespace, &Question::default());
+    let mut advice = "--start-empty goes on without its answer";
+    // The node of a project's host paths must answer: its containers would be second writers.
+    if let Some(only) = query.get("node") {
+        asked.retain(|node| *node == only);
+        advice = "`skiff status` says what is wrong with it";
+    }
+    let answers = asked.into_iter().map(|node| async move {
         let found = ask::<DockerProject>(nodes, node, "compose", project, QUERY_TIMEOUT).await;
         found.map(|found| (node.to_owned(), json!(found))).map_err(|status| {
-            *bad_request(format!("cannot ask node {node} whether Docker Compose has data there: {}; --start-empty goes on without it", status.message))
+            let why = status.message;
+            *bad_request(format!(
+                "cannot ask node {node} whether Docker Compose has data there: {why}; {advice}"
+            ))
         })
     });
     let answers = futures_util::future::try_join_all(answers).await?;

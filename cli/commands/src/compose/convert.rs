@@ -249,14 +249,13 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Diagnostics)
         shared.variables,
         shared.networks.policies(),
     ];
-    let (directories, host_paths) = (shared.binds.directories, shared.binds.host_paths);
     let mut conversion = Conversion {
         shared: objects.concat(),
         steps,
         wishes,
         moves,
-        directories,
-        host_paths,
+        directories: shared.binds.directories,
+        host_paths: shared.binds.host_paths,
         has_daily_points,
     };
     selection::narrow(&mut conversion, context.target, remarks);

@@ -31,7 +31,8 @@ pub(super) struct HostData {
 impl HostData {
     /// What the workloads among `objects` use.
     pub(super) fn of<'a>(objects: impl IntoIterator<Item = &'a Value>, namespace: &str) -> Self {
-        let (mut data, prefix) = (Self::default(), format!("{VOLUMES}/{namespace}/"));
+        let mut data = Self::default();
+        let prefix = format!("{VOLUMES}/{namespace}/");
         for pod in objects.into_iter().map(marks::pod) {
             let pod = Pod::of(pod);
             let node = pod.spec().node_selector().get("kubernetes.io/hostname");
@@ -53,7 +54,8 @@ impl HostData {
             return Ok(());
         };
         let key = record_key(cluster, project);
-        let (client, options) = (&cluster.client, WriteOptions::default());
+        let client = &cluster.client;
+        let options = WriteOptions::default();
         let old = client.get_opt::<Value>(&key).await?;
         let mut directories = self.directories.clone();
         directories.extend(old.iter().flat_map(|record| recorded(ConfigMap::of(record))));

@@ -184,8 +184,7 @@ pub(super) async fn target(
             node.name
         )));
     }
-    let node =
-        choose(&needs, asked.node, known.node.as_deref(), &nodes).map_err(CliError::Usage)?;
+    let node = choose(&needs, asked.node, known.node.as_deref(), &nodes)?;
     if let (Some(node), None) = (node, asked.node) {
         print::note(&format!("Volumes are stored on node {node}."));
     }
@@ -314,7 +313,7 @@ fn choose<'a>(
     asked: Option<&'a str>,
     known: Option<&'a str>,
     nodes: &'a [Node],
-) -> Result<Option<&'a str>, String> {
+) -> Result<Option<&'a str>, CliError> {
     if !needs.has_host_paths && !needs.has_claims {
         return Ok(None);
     }
@@ -329,31 +328,31 @@ fn choose<'a>(
         .or(known)
         .filter(|name| !nodes.is_empty() && nodes.iter().all(|node| node.name != *name))
     {
-        return Err(format!(
+        return Err(CliError::Usage(format!(
             "the node {name} for the project's data does not exist; choose one of `skiff get nodes` with --node"
-        ));
+        )));
     }
     if let Some(asked) = asked {
         if let Some((claim, node)) = needs.placed_claims.iter().find(|(_, node)| node != asked) {
-            return Err(format!(
+            return Err(CliError::Usage(format!(
                 "the claim {claim} is on node {node}; run `skiff compose down`, then `skiff volume move {claim} {asked}`"
-            ));
+            )));
         }
         let is_left = |node: &&str| *node != asked && needs.has_host_data && !needs.may_start_empty;
         if let Some(node) = previous.filter(is_left) {
-            return Err(format!(
+            return Err(CliError::Usage(format!(
                 "the project's directories are on node {node}; `skiff compose import` turns them into claims, which `skiff volume move` moves, and --start-empty goes on with what {asked} has there"
-            ));
+            )));
         }
         return Ok(Some(asked));
     }
     if let (None, [first, rest @ ..]) = (known, holders.as_slice())
         && let Some(other) = rest.iter().find(|other| other.boot_id != first.boot_id)
     {
-        return Err(format!(
+        return Err(CliError::Usage(format!(
             "the nodes {} and {} both have volumes of the project in {VOLUMES}; choose one with --node",
             first.name, other.name
-        ));
+        )));
     }
     let of_claims = needs.placed_claims.first().map(|(_, node)| node.as_str());
     let first_ready = nodes
@@ -361,10 +360,10 @@ fn choose<'a>(
         .find(|node| node.takes_pods && (needs.has_host_paths || !needs.has_replicated))
         .map(|node| node.name.as_str());
     match previous.or(of_claims).or(first_ready) {
-        None if needs.has_host_paths => {
-            Err("found no node that is ready and schedulable; see `skiff get nodes`, or use --node"
-                .to_owned())
-        }
+        None if needs.has_host_paths => Err(CliError::Usage(
+            "found no node that is ready and schedulable; see `skiff get nodes`, or use --node"
+                .to_owned(),
+        )),
         node => Ok(node),
     }
 }

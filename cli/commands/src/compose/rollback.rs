@@ -19,7 +19,7 @@ pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<
     let rollback = if args.with_data {
         let now = project.now().await?;
         let at = args.at.as_deref().map(|text| backup::time(text, now));
-        let at = at.transpose().map_err(CliError::Usage)?;
+        let at = at.transpose()?;
         let goal = DataGoal { number: args.number, before: args.data_before, at };
         Box::pin(project.plan_data_rollback(goal)).await?
     } else {

@@ -20,6 +20,7 @@ fn a_directory_keeps_its_files_through_an_import_a_rename_and_another_checkout()
     let script = r#"mkdir -p conf/sites data ~/old/data/public; echo site >'conf/sites/a b'; echo local >data/rows
         echo row >~/old/data/rows; echo page >~/old/data/public/page
         fails 'skiff compose import ./data' skiff compose up; rm -r data
+        fails 'your Docker does not say' env DOCKER_HOST=tcp://127.0.0.1:1 skiff compose up
         docker -H $docker_of_node create -v ~/old/data:/data -v ~/old/data/rows:/rows --label=com.docker.compose.{project=app,service=db,oneoff=False,container-number=1} \
             $(sed -n 's/^  image: //p' compose.yaml) sleep 999
         fails 'Docker on node n0 has data of this project' skiff compose up

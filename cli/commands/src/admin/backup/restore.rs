@@ -123,16 +123,21 @@ pub(crate) async fn clone(connection: &Connection, args: &CloneArgs) -> Result<(
 }
 
 fn parse_at(text: Option<&str>) -> Result<Option<Millis>, CliError> {
-    text.map(|text| time(text, age::now())).transpose().map_err(CliError::Usage)
+    text.map(|text| time(text, age::now())).transpose()
 }
 
 /// Parses `--at`. A time needs an offset: a guessed time zone could select a backup from after the accident.
-pub(crate) fn time(text: &str, now: Millis) -> Result<Millis, String> {
+pub(crate) fn time(text: &str, now: Millis) -> Result<Millis, CliError> {
+    if let Some(time) = Millis::parse(text) {
+        return Ok(time);
+    }
     let is_age = text.ends_with(char::is_alphabetic) && !text.starts_with('-');
-    let age = parse_duration(text).ok().filter(|_| is_age).map(|age| now.before(age));
-    Millis::parse(text).or(age).ok_or_else(|| {
-        format!("cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h")
-    })
+    match parse_duration(text) {
+        Ok(age) if is_age => Ok(now.before(age)),
+        _ => Err(CliError::Usage(format!(
+            "cannot read --at {text:?}; write 2026-03-01T14:00Z, 2026-03-01T15:00+01:00, or an age such as 2h"
+        ))),
+    }
 }
 
 #[cfg(test)]

@@ -210,7 +210,8 @@ impl Binds {
             around.min_by_key(|other| other.place.components().count()).unwrap_or(&own).clone();
         let copy =
             (!is_written).then(|| content::small_files(Path::new(&own.path), context.read_path));
-        let request = Request { own, root, copy, is_file, mount, context };
+        let found = Found::at(&root.path, context);
+        let request = Request { own, root, found, copy, is_file, mount, context };
         match &context.target.paths {
             Some(known) => self.decide(request, known),
             None => Some(request.without_cluster()),
@@ -218,70 +219,80 @@ impl Binds {
     }
 
     fn decide(&mut self, request: Request<'_>, known: &KnownPaths) -> Option<Source> {
-        let Request { own, root, context, .. } = &request;
-        let found = Found::at(&root.path, context);
-        let has_copy = matches!(&request.copy, Some(Ok(files)) if !files.is_empty());
-        let is_around = |path: &&String| {
-            let place = context.absolute(path);
-            root.place == Path::new(&place) || !has_copy && root.place.starts_with(place)
-        };
-        if let Some(path) = known.claims.iter().find(is_around) {
-            if !found.is_empty() && !known.is_import {
+        let root = &request.root;
+        if let Some(path) = known.claims.iter().find(|path| request.lies_in(path)) {
+            if !request.found.is_empty() && !known.is_import {
                 request.warn_of_claim(path);
             }
             return Some(self.claim(path, &request, None));
         }
         let is_inside =
-            |path: &&String| Path::new(&context.absolute(path)).starts_with(&root.place);
-        if let Some(path) = known.claims.iter().find(is_inside).filter(|_| !has_copy) {
+            |path: &&String| Path::new(&request.context.absolute(path)).starts_with(&root.place);
+        if !request.has_copy()
+            && let Some(path) = known.claims.iter().find(is_inside)
+        {
             return request.refuse(format!("{} would not show the files of {path}, which has a claim of its own; mount the parts of {0} one by one", root.path));
         }
-        let recorded = known.host_paths.iter().find(|(path, _)| is_around(path));
-        let recorded = recorded.map(|(path, host_path)| (path.clone(), host_path.clone()));
-        let decided =
-            recorded.or_else(|| Some((root.path.clone(), self.deployed_at(&request, known)?)));
-        // As under Docker, the directory follows a checkout that has moved on the node.
-        let has_moved = |host_path: &str| {
-            known.is_on_node && !found.is_empty() && Found::at(host_path, context) == Found::Nothing
+        let Some((path, host_path)) = self.earlier_host_path(&request, known) else {
+            return self.first_decision(request, known);
         };
-        if let Some((path, host_path)) = decided.filter(|(_, host_path)| !has_moved(host_path)) {
-            if known.is_import && !found.is_file() {
-                return Some(self.claim(&path, &request, Some(host_path)));
-            }
-            if !known.is_on_node || host_path != context.absolute(&path) {
-                request.warn(format!(
-                    "{path} stays {host_path} on the node, so the files that are here are not sent"
-                ));
-            }
-            return Some(self.host_path(path, host_path, &request));
+        if known.is_import && !request.found.is_file() {
+            return Some(self.claim(&path, &request, Some(host_path)));
         }
-        if known.is_import && !found.is_file() && !has_copy {
+        if !known.is_on_node || host_path != request.context.absolute(&path) {
+            request.warn(format!(
+                "{path} stays {host_path} on the node, so the files that are here are not sent"
+            ));
+        }
+        Some(self.host_path(path, host_path, &request))
+    }
+
+    /// The path around a mount that is a host path already, with that.
+    fn earlier_host_path(
+        &self,
+        request: &Request<'_>,
+        known: &KnownPaths,
+    ) -> Option<(String, String)> {
+        let (path, host_path) =
+            match known.host_paths.iter().find(|(path, _)| request.lies_in(path)) {
+                Some((path, host_path)) => (path.clone(), host_path.clone()),
+                None => (request.root.path.clone(), self.deployed_at(request, known)?),
+            };
+        // As under Docker, the directory follows a checkout that has moved on the node.
+        let has_moved = known.is_on_node
+            && !request.found.is_empty()
+            && Found::at(&host_path, request.context) == Found::Nothing;
+        if has_moved { None } else { Some((path, host_path)) }
+    }
+
+    /// Decides about a path that is neither a claim nor a host path yet.
+    fn first_decision(&mut self, request: Request<'_>, known: &KnownPaths) -> Option<Source> {
+        let Request { own, root, found, .. } = &request;
+        if known.is_import && !found.is_file() && !request.has_copy() {
             return Some(self.claim(&root.path, &request, None));
         }
-        if found == Found::Nothing && own.is_deployed_as_copy(known) {
+        if *found == Found::Nothing && own.is_deployed_as_copy(known) {
             return request.refuse(format!("{} does not exist here, and the service has a copy of it now; bring it here, or remove the mount", own.path));
         }
-        let is_database = own.is_written && found == Found::Database;
+        let is_database = own.is_written && *found == Found::Database;
         let stays_writable = own.is_written && (is_database || !own.is_deployed_as_copy(known));
-        if known.is_on_node && (!has_copy || stays_writable) {
+        if known.is_on_node && (!request.has_copy() || stays_writable) {
             if found.is_empty() {
                 // Docker Compose may have its data in another checkout.
                 self.note_directory(&root.path, &request, None);
             }
-            return Some(self.host_path(
-                root.path.clone(),
-                root.place.display().to_string(),
-                &request,
-            ));
+            let host_path = root.place.display().to_string();
+            return Some(self.host_path(root.path.clone(), host_path, &request));
         }
         if is_database {
             return request.refuse(format!("{} is empty or an SQLite database, and the service would only get a read-only copy; move it into a directory, and mount that", own.path));
         }
-        self.elsewhere(request, found)
+        self.elsewhere(request)
     }
 
     /// Decides about a new path that the node does not have.
-    fn elsewhere(&mut self, request: Request<'_>, found: Found) -> Option<Source> {
+    fn elsewhere(&mut self, request: Request<'_>) -> Option<Source> {
+        let found = request.found;
         let path = &request.root.path;
         let import = format!("`skiff compose import {}` copies it into a claim", quote(path));
         match (&request.copy, found) {
@@ -384,6 +395,8 @@ struct Request<'a> {
     own: Bind,
     /// The outermost mount whose directory it must share.
     root: Bind,
+    /// What this machine has at the root.
+    found: Found,
     /// Its files. `None` if a service writes them.
     copy: Option<Result<Files, content::NoCopy>>,
     is_file: bool,
@@ -392,6 +405,17 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
+    fn has_copy(&self) -> bool {
+        matches!(&self.copy, Some(Ok(files)) if !files.is_empty())
+    }
+
+    /// Whether it takes its files from this path. A copy belongs only to its own.
+    fn lies_in(&self, path: &str) -> bool {
+        let place = self.context.absolute(path);
+        self.root.place == Path::new(&place)
+            || !self.has_copy() && self.root.place.starts_with(place)
+    }
+
     fn warn(&self, text: String) {
         self.mount.item.warn(text);
     }

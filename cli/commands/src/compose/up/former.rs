@@ -2,6 +2,8 @@
 //! nothing in any Docker.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -21,7 +23,7 @@ use crate::compose::project::ProjectName;
 use crate::compose::text;
 use crate::output::error::CliError;
 
-/// How long a first `up` waits for the user's Docker, which may be asleep. It then counts as having no data.
+/// How long a first `up` waits for the user's Docker, which may be asleep.
 const DOCKER_WAIT: Duration = Duration::from_secs(20);
 
 /// A container of Docker Compose.
@@ -92,17 +94,32 @@ pub(super) async fn volumes(project: &ProjectName) -> Result<Vec<String>, CliErr
         .await
 }
 
-/// `None` for a user without Docker.
-async fn in_own_docker(project: &ProjectName) -> Option<DockerProject> {
-    let mut found = DockerProject { volumes: volumes(project).await.ok()?, mounts: Vec::new() };
-    for (service, container) in containers(project).await.ok()? {
+/// Whether the user has a Docker that no node answers for. Without the command or its socket, there is none.
+async fn has_own_docker(known: &Destination) -> bool {
+    let context = words(&["context", "inspect", "--format={{.Endpoints.docker.Host}}"]).await;
+    let Ok(endpoint) = context.map(|words| words.join(" ")) else {
+        return false;
+    };
+    let Some(socket) = endpoint.strip_prefix("unix://") else {
+        return true;
+    };
+    let is_on_node = known.paths.as_ref().is_some_and(|paths| paths.is_on_node);
+    match UnixStream::connect(socket) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => !is_on_node,
+        connected => connected.is_ok(),
+    }
+}
+
+async fn in_own_docker(project: &ProjectName) -> Result<DockerProject, CliError> {
+    let mut found = DockerProject { volumes: volumes(project).await?, mounts: Vec::new() };
+    for (service, container) in containers(project).await? {
         found.mounts.extend(container.mounts.into_iter().map(|mount| DockerMount {
             service: service.clone(),
             target: mount.destination,
             is_running: container.state.running,
         }));
     }
-    Some(found)
+    Ok(found)
 }
 
 /// Refuses to start empty what Docker Compose has data for, and to write a host path beside its containers.
@@ -112,45 +129,46 @@ pub(super) async fn check(
     conversion: &Conversion,
     known: &Destination,
 ) -> Result<(), CliError> {
-    let uses = Uses::of(conversion, known);
-    let has_empty_claims = !uses.empty_claims.is_empty() && !known.starts_empty;
-    let has_imports = !uses.filled_claims.is_empty() && !known.starts_empty;
-    if !has_empty_claims && !has_imports && uses.host_paths.is_empty() {
-        return Ok(());
+    let mut uses = Uses::of(conversion, known);
+    if known.starts_empty {
+        uses.empty_claims.clear();
+        uses.filled_claims.clear();
     }
-    let request = Request::get(protocol::VOLUMES_COMPOSE).query("project", &project.name);
-    let on_nodes: BTreeMap<String, DockerProject> =
-        match cluster.client.json(request.query("namespace", &cluster.namespace)).await {
-            Err(_) if known.starts_empty => BTreeMap::new(),
-            found => found?,
-        };
+    let mut request = Request::get(protocol::VOLUMES_COMPOSE)
+        .query("project", &project.name)
+        .query("namespace", &cluster.namespace);
+    if uses.empty_claims.is_empty() && uses.filled_claims.is_empty() {
+        match &known.node {
+            Some(node) if !uses.host_paths.is_empty() => request = request.query("node", node),
+            _ => return Ok(()),
+        }
+    }
+    let on_nodes: BTreeMap<String, DockerProject> = cluster.client.json(request).await?;
     for (node, found) in &on_nodes {
-        if let Some(service) =
-            running_at(found, &uses.host_paths).filter(|_| known.node.as_ref() == Some(node))
+        if known.node.as_ref() == Some(node)
+            && let Some(service) = running_at(found, &uses.host_paths)
         {
             return Err(CliError::Usage(format!(
                 "{service} still runs under Docker Compose on node {node}, and both would write the same directory; run `docker compose stop` there first"
             )));
         }
-        if let Some(service) = running_at(found, &uses.filled_claims).filter(|_| has_imports) {
+        if let Some(service) = running_at(found, &uses.filled_claims) {
             return Err(CliError::Usage(format!(
                 "{service} runs under Docker Compose on node {node}, so its imported data may be out of date; run `docker compose stop` there and `skiff compose import --replace`, or pass --start-empty to go on with the claims as they are"
             )));
         }
-        if has_empty_claims {
-            uses.check_claims(
-                found,
-                &format!("Docker on node {node}"),
-                "DOCKER_HOST=ssh://THAT-NODE ",
-            )?;
-        }
+        let docker = format!("Docker on node {node}");
+        uses.check_claims(found, &docker, "DOCKER_HOST=ssh://THAT-NODE ")?;
     }
-    if has_empty_claims
-        && let Ok(Some(found)) = tokio::time::timeout(DOCKER_WAIT, in_own_docker(project)).await
-    {
-        uses.check_claims(&found, "your Docker", "")?;
+    if uses.empty_claims.is_empty() || !has_own_docker(known).await {
+        return Ok(());
     }
-    Ok(())
+    let Ok(Ok(found)) = tokio::time::timeout(DOCKER_WAIT, in_own_docker(project)).await else {
+        return Err(CliError::Usage(
+            "your Docker does not say whether it has data of this project; make `docker volume ls` work, or pass --start-empty to `up`".to_owned(),
+        ));
+    };
+    uses.check_claims(&found, "your Docker", "")
 }
 
 /// A service, and a path in its container.
@@ -183,9 +201,9 @@ impl Uses {
         for claim in
             conversion.shared.iter().filter(|object| object.kind() == "PersistentVolumeClaim")
         {
-            let (name, volume) =
-                (claim.metadata().name(), claim.metadata().annotations().text(VOLUME));
+            let name = claim.metadata().name();
             if is_empty(name) {
+                let volume = claim.metadata().annotations().text(VOLUME);
                 uses.empty_claims.entry(name.to_owned()).or_default().volume = volume.to_owned();
             }
         }

@@ -136,7 +136,7 @@ async fn replacement(
             check_users(&operation::session(cluster), &claim, true, &[]).await?;
         }
         replacement.writes.extend(hostnames::writes(cluster, &claim, hostnames, live));
-        let node = node.filter(|_| !is_bound).map(str::to_owned);
+        let node = if is_bound { None } else { node.map(str::to_owned) };
         replacement.claims.push(NewData { claim, node, goal: Goal::Restore });
     }
     Ok(replacement)
