@@ -146,13 +146,6 @@ impl DockerRuntime {
         within(RuntimeOperation::Info, Subject::Daemon, INFO_TIMEOUT, asked).await
     }
 
-    /// Queries which image store Docker uses. An upgrade can change it.
-    async fn store(&self) -> Result<ImageStore, RuntimeError> {
-        let store = ImageStore::of(&self.system_info().await?);
-        self.last_store.send_replace(Some(store.clone()));
-        Ok(store)
-    }
-
     async fn start(&self, step: RuntimeOperation, id: &str) -> Result<(), RuntimeError> {
         let options = None::<StartContainerOptions>;
         let start = self.docker.start_container(id, options);
@@ -235,8 +228,9 @@ impl Runtime for DockerRuntime {
 
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> RuntimeFuture<'a, NodeNetwork> {
         Box::pin(async {
-            let prepared = self.prerequisites.prepare(&self.docker, &self.owner, *network);
-            prepared.await.map(|ready| ready.network)
+            let ready = self.prerequisites.prepare(&self.docker, &self.owner, *network).await?;
+            self.sync_images().await;
+            Ok(ready.network)
         })
     }
 
@@ -364,6 +358,7 @@ impl Runtime for DockerRuntime {
             if self.store().await?.is_containerd {
                 self.mark_pulled(&pulled).await?;
             }
+            self.sync_images().await;
             Ok(pulled)
         })
     }
@@ -385,7 +380,11 @@ impl Runtime for DockerRuntime {
     }
 
     fn load_images(&self, archive: Archive) -> RuntimeFuture<'_, Vec<String>> {
-        Box::pin(archive::load(&self.docker, archive))
+        Box::pin(async {
+            let names = archive::load(&self.docker, archive).await?;
+            self.sync_images().await;
+            Ok(names)
+        })
     }
 
     fn image_files<'a>(

@@ -103,8 +103,7 @@ impl Machine for Releasing {
             },
             (Phase::ReadResult(running), Ok(())) => {
                 let mut actions = ledger.succeed(&self.target);
-                let ready = running.iter().map(|service| Progress::Ready(service.workload.clone()));
-                actions.extend(ready.map(Action::Tell));
+                actions.extend(running.iter().map(Running::report).map(Action::Tell));
                 self.go(Phase::RecordSuccess(running), actions)
             }
             (Phase::RecordSuccess(running), Ok(())) => Next::End(Ok(running)),

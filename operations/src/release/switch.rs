@@ -22,7 +22,7 @@ use super::ledger::Ledger;
 use super::machine::{Action, Facts, Machine, Next};
 use super::releasing::Options;
 use super::target::{Dependency, Service, Target, Until};
-use crate::{Error, Fault};
+use crate::{Error, Fault, Progress};
 
 /// A service after a good release.
 #[derive(Debug)]
@@ -33,6 +33,16 @@ pub struct Running {
     pub pods: Vec<Pod>,
     /// Whether it is scaled to zero.
     pub is_stopped: bool,
+}
+
+impl Running {
+    pub(super) fn report(&self) -> Progress {
+        if self.is_stopped {
+            Progress::Note(format!("{} has 0 replicas, so nothing runs.", self.workload.name))
+        } else {
+            Progress::Ready(self.workload.clone())
+        }
+    }
 }
 
 type Outcome = Result<Vec<Running>, Error>;

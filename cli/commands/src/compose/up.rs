@@ -184,9 +184,7 @@ impl Request<'_> {
         for (step, running) in prepared.conversion.steps.iter().zip(running) {
             let name = &step.unit.name;
             print_addresses(name, running)?;
-            if running.is_stopped {
-                print::note(&format!("{name} has 0 replicas, so nothing runs."));
-            } else if step.unit.precedes.is_none() {
+            if !running.is_stopped && step.unit.precedes.is_none() {
                 routes::announce(cluster, &prepared.project, step, &basis.live, deadline).await?;
             }
         }

@@ -1,5 +1,6 @@
 //! Lists Docker's images, finds which are in use, and removes them.
 
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,6 +43,27 @@ pub(super) struct ImageStore {
 impl DockerRuntime {
     pub(super) async fn image_disk(&self) -> Result<Disk, RuntimeError> {
         self.known_store().await?.disk(self.mount_space().await?).await
+    }
+
+    /// Starts to write the images to the disk. Docker does not, so a power cut would leave a new one with empty files,
+    /// for good. Nothing waits for it, because the disk may be busy for long.
+    pub(super) async fn sync_images(&self) {
+        let Ok((store, space)) = tokio::try_join!(self.known_store(), self.mount_space()) else {
+            return;
+        };
+        let sync = |dir: &PathBuf| Ok(rustix::fs::syncfs(File::open(dir)?)?);
+        std::thread::spawn(move || {
+            if let Err(error) = space.enter(|| store.dirs.iter().try_for_each(sync)) {
+                tracing::debug!(%error, "cannot sync Docker's images");
+            }
+        });
+    }
+
+    /// Queries which image store Docker uses. An upgrade can change it.
+    pub(super) async fn store(&self) -> Result<ImageStore, RuntimeError> {
+        let store = ImageStore::of(&self.system_info().await?);
+        self.last_store.send_replace(Some(store.clone()));
+        Ok(store)
     }
 
     pub(super) async fn known_store(&self) -> Result<ImageStore, RuntimeError> {

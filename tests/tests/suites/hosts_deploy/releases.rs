@@ -259,7 +259,7 @@ END
             exits 1 'worker would stop' skiff compose up
             skiff uncordon n0
             sed -i 's/uploads:/other:/' compose.yaml
-            exits 1 'leaves that data behind' skiff compose up
+            exits 1 'confirm the change with' skiff compose up
             skiff compose down; rm compose.yaml
             git init -q; git remote add origin git@example.com:a/shop.git; git add main.sh
             git -c user.name=a -c user.email=a@example.com commit -qm one
