@@ -2,10 +2,30 @@
 
 use skiff_tests::clients::installed;
 use skiff_tests::cluster::UP_MAX;
+use skiff_tests::developer::Developer;
 use skiff_tests::skiff::{binary, with_binary};
 
 use crate::hosts_deploy::identity::{self, BASE, with_nodes};
 use crate::hosts_deploy::releases::{released, run};
+
+/// Replaces the server, the agent and the command line with those under test.
+fn upgrade(developer: &mut Developer) {
+    let version = "skiff get node n0 -o jsonpath={.status.nodeInfo.kubeletVersion}";
+    let former = developer.ok(version);
+    developer.world.cluster.restart_server();
+    developer.world.cluster.agent("n0").terminate(UP_MAX);
+    developer.join(0..1);
+    developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
+    // Until the new agent has reported, the node may be ready only by the word of the old one.
+    identity::run(
+        developer,
+        &format!(
+            r#"has_reported() {{ [ "$({version})" != "{}" ] && same "$(skiff get node n0 -o jsonpath={{.spec.taints}})" ''; }}
+            soon has_reported; skiff wait --for condition=Ready node/n0"#,
+            former.trim()
+        ),
+    );
+}
 
 #[test]
 fn releases_and_restore_points_of_version_0_3_roll_back() {
@@ -18,10 +38,7 @@ fn releases_and_restore_points_of_version_0_3_roll_back() {
         );
         developer
     });
-    developer.world.cluster.restart_server();
-    developer.world.cluster.agent("n0").terminate(UP_MAX);
-    developer.join(0..1);
-    developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
+    upgrade(&mut developer);
     run(
         &developer,
         "serves v2-a
@@ -40,10 +57,7 @@ fn a_bind_mount_of_version_0_3_keeps_its_data_from_another_checkout() {
         identity::run(&developer, "skiff compose up; inside db 'echo row >/data/rows'");
         developer
     });
-    developer.world.cluster.restart_server();
-    developer.world.cluster.agent("n0").terminate(UP_MAX);
-    developer.join(0..1);
-    developer.ok(&format!("ln -sf {} ~/bin/skiff", binary().display()));
+    upgrade(&mut developer);
     identity::run(
         &developer,
         "mkdir -p ~/ci/app/data; cp compose.yaml ~/ci/app; cd ~/ci/app; echo other >data/rows
