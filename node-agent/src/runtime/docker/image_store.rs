@@ -51,10 +51,13 @@ impl DockerRuntime {
         let Ok((store, space)) = tokio::try_join!(self.known_store(), self.mount_space()) else {
             return;
         };
-        let sync = |dir: &PathBuf| Ok(rustix::fs::syncfs(File::open(dir)?)?);
+        let sync = |dir: &PathBuf| match File::open(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            opened => Ok(rustix::fs::syncfs(opened?)?),
+        };
         std::thread::spawn(move || {
             if let Err(error) = space.enter(|| store.dirs.iter().try_for_each(sync)) {
-                tracing::debug!(%error, "cannot sync Docker's images");
+                tracing::warn!(%error, "cannot sync Docker's images");
             }
         });
     }
