@@ -266,7 +266,7 @@ mod full {
         let foreign = "ip saddr FOREIGN";
         machines.hosts().set_filters(&[foreign, "udp dport 8472"]);
         machines.download_skiff(0);
-        machines.shell(0, "./skiff install server").ok();
+        machines.shell(0, "./skiff install server --network auto").ok();
         let add = format!("skiff node add admin@{}", machines.hosts().address(1));
         let said = machines.shell(0, &format!("{add} -- --name new")).refused();
         println!("{said}");
@@ -281,7 +281,7 @@ mod full {
     }
 
     #[test]
-    fn wireguard_and_a_virtual_ip_survive_a_reboot_and_are_purged() {
+    fn wireguard_by_default_and_a_virtual_ip_survive_a_reboot_and_are_purged() {
         let mut machines = Machines::boot(Hosts::new(2));
         let program = skiff_tests::clients::installed("wireguard-go/root/usr/bin/wireguard-go");
         let before = [0, 1].map(|number| {
@@ -291,9 +291,12 @@ mod full {
         let second = machines.hosts().address(1);
         let shared = format!("{}.100", second.rsplit_once('.').unwrap().0);
         machines.download_skiff(0);
+        // `wireguard-go` alone is too slow for a default. Here it stands in for the kernel's, which `modprobe` claims.
         let script = format!(
-            "./skiff install server --network wireguard --virtual-ip {shared}; rm skiff
-             skiff node add root@{second}"
+            r#"modprobe -n wireguard || {{ ./skiff install server 2>&1 | grep 'is not encrypted'; skiff uninstall --purge; }}
+             mkdir /tmp/claims; printf '#!/bin/sh\necho builtin $2\n' >/tmp/claims/modprobe; chmod +x /tmp/claims/modprobe
+             PATH=/tmp/claims:$PATH ./skiff install server --virtual-ip {shared}; rm -r skiff /tmp/claims
+             skiff node add root@{second}"#
         );
         machines.shell(0, &script).ok();
         let inherited = machines.shell(1, "cat /etc/skiff/agent.yaml").ok();

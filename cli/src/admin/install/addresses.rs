@@ -75,10 +75,12 @@ pub(super) fn configure(
         agent.settings.set_default("node-external-ip", address.to_string());
     }
     let is_exposed = node_address(request, &agent.args()?).is_some_and(is_public);
+    // Routers that reach pods cannot do so through the tunnel.
+    let can_encrypt = (request.has_wireguard)() && !agent.settings.has("allow-pod-access-from");
     let is_encrypted = match &request.cluster {
-        Some(cluster) => cluster.is_encrypted.unwrap_or(is_exposed),
+        Some(cluster) => cluster.is_encrypted.unwrap_or(is_exposed || can_encrypt),
         None => {
-            is_exposed
+            (is_exposed || can_encrypt)
                 && server
                     .is_some_and(|server| request.is_new(server) && !server.settings.has("join"))
         }

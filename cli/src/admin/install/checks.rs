@@ -116,7 +116,7 @@ pub(super) async fn services(
                 remark,
             };
             if service.settings.get("network") == Some("wireguard") {
-                checks.push(wireguard().await);
+                checks.push(wireguard());
                 needed.push(between_nodes(routes::wireguard::PORT, "udp", ""));
             } else {
                 let remark = " (from other nodes only)";
@@ -304,10 +304,16 @@ fn cgroups() -> Check {
     }
 }
 
-async fn wireguard() -> Check {
-    let is_loaded = Path::new("/sys/module/wireguard").exists();
-    let steps = output("modprobe", &["--show-depends", "wireguard"]).await;
-    if is_loaded || steps.is_ok_and(|steps| loads_module(&steps)) {
+/// Whether the module is loaded, or can be.
+pub(super) fn kernel_has_wireguard() -> bool {
+    let asked =
+        || std::process::Command::new("modprobe").args(["--show-depends", "wireguard"]).output();
+    Path::new("/sys/module/wireguard").exists()
+        || asked().is_ok_and(|steps| loads_module(&String::from_utf8_lossy(&steps.stdout)))
+}
+
+fn wireguard() -> Check {
+    if kernel_has_wireguard() {
         return Passed.of("wireguard", "in the kernel");
     }
     match find_program("wireguard-go") {

@@ -33,6 +33,8 @@ pub(super) struct Request {
     pub source: fn(&str) -> Option<Route>,
     /// This machine's address on a private link.
     pub private: Option<IpAddr>,
+    /// Whether the kernel has WireGuard.
+    pub has_wireguard: fn() -> bool,
     /// The network of the cluster that this machine joins, once a server has described it.
     pub cluster: Option<JoinNetwork>,
     /// Whether a directory holds a cluster's state or a node's identity.
@@ -49,6 +51,7 @@ impl Request {
             agent_data_dir: None,
             source: |to| route::to(to),
             private: addresses::private(),
+            has_wireguard: super::checks::kernel_has_wireguard,
             cluster: None,
             has_data: files::has_data,
         }

@@ -31,6 +31,7 @@ fn planned_in(
             let (from, to) = (from.parse().ok()?, to.parse().ok()?);
             Some(Route { from, to })
         },
+        has_wireguard: || false,
         has_data: |_, directory| directory.to_string_lossy().starts_with("/used"),
         ..Request::new(role)
     };
@@ -143,5 +144,36 @@ fn a_new_machine_prefers_a_private_link_and_encrypts_elsewhere() {
             expected,
             "{name}"
         );
+    }
+}
+
+#[test]
+fn a_new_cluster_is_encrypted_on_a_private_link_too_if_the_kernel_can() {
+    let cluster = |is_encrypted| {
+        let mut network = JoinNetwork::default();
+        network.is_encrypted = is_encrypted;
+        Some(network)
+    };
+    let join = "join=https://10.0.0.1:6443 token=t";
+    for (name, cluster, flags, expected) in [
+        ("new", None, "", Some("wireguard")),
+        ("the user's choice", None, "network=auto", Some("auto")),
+        ("routers reach pods", None, "allow-pod-access-from=10.0.0.0/24", None),
+        ("running", None, "data-dir=/used", None),
+        ("joins a plain one", cluster(Some(false)), join, None),
+        ("joins an encrypted one", cluster(Some(true)), join, Some("wireguard")),
+        ("its first node", cluster(None), join, Some("wireguard")),
+    ] {
+        let request = Request {
+            private: Some([10, 0, 0, 2].into()),
+            cluster,
+            flags: settings(flags),
+            source: |to| Some(Route { from: [10, 0, 0, 2].into(), to: to.parse().ok()? }),
+            has_wireguard: || true,
+            has_data: |_, directory| directory.starts_with("/used"),
+            ..Request::new(Role::Server)
+        };
+        let services = plan(&request, &Machine::default()).unwrap();
+        assert_eq!(services[1].settings.get("network"), expected, "{name}");
     }
 }
