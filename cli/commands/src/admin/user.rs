@@ -2,6 +2,7 @@
 //! in `kube-system`, so listing and revoking use the ordinary ConfigMap API.
 
 mod curl;
+mod import;
 
 use serde_json::{Value, json};
 use skiff_api::identity::USER_RECORD;
@@ -22,14 +23,15 @@ const NAMESPACE: &str = "kube-system";
 
 /// Runs a `skiff user` subcommand.
 pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result<(), CliError> {
-    let cluster = connect::connect(connection)?;
+    let cluster = || connect::connect(connection);
     match command {
         UserCommand::Add(args) => {
             let replace_loopback = connection.server.is_empty();
-            add(&cluster, &args, replace_loopback).await
+            add(&cluster()?, &args, replace_loopback).await
         }
-        UserCommand::List => list(&cluster).await,
-        UserCommand::Revoke { names } => revoke(&cluster, &names).await,
+        UserCommand::Import { file, name } => import::run(connection, &file, name.as_deref()),
+        UserCommand::List => list(&cluster()?).await,
+        UserCommand::Revoke { names } => revoke(&cluster()?, &names).await,
     }
 }
 

@@ -12,6 +12,15 @@ use super::parse_duration;
 pub enum UserCommand {
     /// Create a user certificate and print its kubeconfig; grant permissions with role bindings
     Add(AddUserArgs),
+    /// Add a kubeconfig from `user add` to your own, beside its other clusters, and make it the current context
+    Import {
+        /// The kubeconfig; - is the standard input
+        #[arg(value_name = "FILE", default_value = "-")]
+        file: PathBuf,
+        /// Name of its context [default: skiff, or the one that the cluster has there]
+        #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: Option<String>,
+    },
     /// List valid user certificates
     List,
     /// Revoke user certificates and close their open watches and sessions

@@ -216,11 +216,20 @@ fn names(files: &[PathBuf]) -> String {
     names.join(", ")
 }
 
+/// The kubeconfig to which a credential is added. It need not exist.
+pub(crate) fn own_file(connection: &Connection) -> Option<PathBuf> {
+    let listed = || env::split_paths(&variable()?).find(|path| !path.as_os_str().is_empty());
+    connection.kubeconfig.clone().or_else(listed).or_else(home_file)
+}
+
+fn home_file() -> Option<PathBuf> {
+    env::home_dir().map(|home| home.join(".kube").join("config"))
+}
+
 /// `~/.kube/config` if it exists, otherwise the kubeconfig of `skiff dev` or of the installed server.
 fn default_file() -> Option<PathBuf> {
-    let home = env::home_dir().map(|home| home.join(".kube").join("config"));
     let dev = data_dirs().into_iter().map(|dir| dir.join(ADMIN));
-    let all = home.into_iter().chain(dev);
+    let all = home_file().into_iter().chain(dev);
     let installed = (!needs_root()).then(|| PathBuf::from(INSTALLED_KUBECONFIG));
     all.chain(installed).find(|path| path.exists())
 }
