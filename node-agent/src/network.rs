@@ -11,7 +11,7 @@ mod check;
 pub mod dns_server;
 mod firewall;
 pub(crate) mod forward;
-mod isolation;
+pub(crate) mod isolation;
 pub(crate) mod last_state;
 pub(crate) mod program;
 mod rules;

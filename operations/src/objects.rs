@@ -2,7 +2,9 @@
 
 pub mod blocking;
 pub mod delete;
+pub mod guards;
 pub mod image;
+pub mod logins;
 pub mod merge;
 pub mod pods;
 pub mod ready;

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `view` | typed views of a project's objects |
 //! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried`, `writers` | pure: what ran, what should run, what comes next, and what to return to |
-//! | `machine`, `ledger` | pure: what a state machine reads, records and asks for |
+//! | `machine`, `ledger`, `details` | pure: what a state machine reads, records and asks for |
 //! | `opening`, `releasing`, `switch`, `taking_back`, `returning` | pure: the state machines |
 //! | `executor` | performs their actions |
 //! | `project`, `store`, `lease`, `observe`, `check`, `points` | the requests behind those actions |
@@ -19,6 +19,7 @@ mod basis;
 pub mod carried;
 mod check;
 pub mod dependencies;
+mod details;
 mod executor;
 mod failure;
 mod identity;
@@ -56,7 +57,7 @@ pub use failure::{Aftermath, Failure};
 pub use ledger::Intent;
 pub use project::{LABEL_VERSION, Project, SERVICE_KINDS};
 pub use releasing::Options;
-pub use restoring::{Leases, restore};
+pub use restoring::{Leases, create_clone, restore};
 pub use returning::{Decision, RollbackOptions};
 pub use rollback::Rollback;
 pub use switch::Running;

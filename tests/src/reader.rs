@@ -17,7 +17,7 @@ use crate::stand_ins;
 pub const LAPTOP: usize = 3;
 const DISK_MB: u64 = 8000;
 /// The host names that the guides use, which lead to the first machine or to the virtual IP.
-const NAMES: &str = "store.test staging.store.test pr-12.clone.store.test";
+const NAMES: &str = "store.test staging.store.test";
 
 /// The reader's machines and bucket.
 pub struct Reader {

@@ -125,7 +125,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("objects", "api"),
     ("records", "api"),
     ("engine", "api objects records"),
-    ("diagnosis", "api engine objects records"),
+    ("diagnosis", "api engine node-contract objects records"),
     ("backup", "api engine objects records"),
     ("upgrade", "util"),
     ("operations", "api backup client diagnosis engine node-contract objects records streams util"),

@@ -30,9 +30,10 @@ pub(crate) fn path_of(key: &Key) -> String {
 }
 
 /// The request that creates an object.
-pub(crate) fn creation(key: &Key, spec: &Value) -> Request {
+pub(crate) fn creation(key: &Key, annotations: &Value, spec: &Value) -> Request {
     let info = key.kind.info();
-    let metadata = json!({"name": &*key.name, "namespace": &*key.namespace});
+    let metadata =
+        json!({"name": &*key.name, "namespace": &*key.namespace, "annotations": annotations});
     let object = json!({"apiVersion": info.api_version(), "kind": info.name, "metadata": metadata, "spec": spec});
     let collection = path_of(&Key::new(key.kind, &key.namespace, ""));
     Request::new("POST", collection.trim_end_matches('/').to_owned(), &object)

@@ -20,7 +20,6 @@ use skiff_objects::Container;
 pub(crate) use self::addresses::Address;
 pub(crate) use self::mounts::{Backing, Mount};
 use self::mounts::{File, is_below};
-pub use self::variables::names_a_credential;
 pub(crate) use self::variables::{Defect, Variable};
 
 /// Where a value is written.

@@ -5,6 +5,7 @@
 
 pub mod alerts;
 pub mod applications;
+pub mod credentials;
 mod edit;
 mod environment;
 mod last_error;
@@ -20,6 +21,5 @@ mod tests;
 mod text;
 pub mod why;
 
-pub use self::environment::names_a_credential;
 pub use self::observe::{Context, Observations, Observer};
 pub use self::problem::{Grade, Problem, Repair};

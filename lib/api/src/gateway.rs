@@ -13,9 +13,10 @@ use crate::canary::Observed;
 use crate::usage::{Duties, Traffics};
 
 pub use class::{
-    CLASS, CONTROLLER, Class, DEFAULT_CLASS, Elsewhere, OLD_CLASS, default_class, elsewhere,
+    CLASS, CONTROLLER, Class, DEFAULT_CLASS, Elsewhere, OLD_CLASS, class_of, default_class,
+    elsewhere, named_class,
 };
-pub use login::{PASSWORDS, login_secret, password_map};
+pub use login::{LOGIN_SECRET, PASSWORDS, login_secret, password_map};
 
 /// The API path to which gateways send their [`Report`], and from which clients read the list of gateways ([`Heard`]).
 pub const PATH: &str = crate::protocol::NETWORK_GATEWAYS;

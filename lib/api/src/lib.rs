@@ -17,6 +17,8 @@ pub mod gateway;
 pub mod grace;
 pub mod identity;
 pub mod image;
+#[doc(hidden)]
+pub mod isolation;
 pub mod json;
 pub mod jsonpath;
 mod key;

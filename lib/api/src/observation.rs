@@ -134,6 +134,9 @@ pub struct ContainerFacts {
     pub sub_paths: BTreeMap<String, u32>,
     /// The file systems of the pod's claims and `emptyDir`s, by the volume's name.
     pub volumes: BTreeMap<String, FileSystemStats>,
+    /// What its last failed probe or hook has printed. It is only for those who may read its log.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub failed_command: String,
 }
 
 /// A gateway's periodic report. Read its two parts separately: through `flatten`, serde cannot read the numeric keys in
@@ -227,6 +230,41 @@ pub enum RouteFault {
     /// The application answered with this status: 500 or more, or for nearly all requests 400 or a redirect to the
     /// request's own address.
     Status(u16),
+    /// The gateway has refused the request for one of the route's limits. The route works.
+    Refused(Limit),
+}
+
+/// A limit of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Limit {
+    /// The size of a request's body.
+    Body,
+    /// The time until the response begins.
+    ResponseTime,
+    /// The time for which a request's body may stall.
+    IdleTime,
+    /// The number of a client's requests.
+    Rate,
+    /// The clients' addresses.
+    Address,
+}
+
+impl Limit {
+    /// A sentence that says where to change it.
+    #[must_use]
+    pub fn advice(self) -> String {
+        let (annotation, key) = match self {
+            Self::Body => ("body-limit", Some("max-body")),
+            Self::ResponseTime => ("response-timeout", Some("response-timeout")),
+            Self::IdleTime => ("idle-timeout", None),
+            Self::Rate => ("rate-limit", None),
+            Self::Address => ("allowlist-source-range", Some("allow")),
+        };
+        let in_file = key.map(|key| format!("`{key}` in x-skiff, or ")).unwrap_or_default();
+        format!(
+            "The site's owner sets this with {in_file}the annotation gateway.skiff.io/{annotation}."
+        )
+    }
 }
 
 /// What the gateway would not honour in an Ingress.

@@ -14,6 +14,9 @@ pub const ANNOTATION: &str = "compose.skiff.io/options";
 /// The reason of the Event that reports that a required health check does not exist.
 pub const NO_HEALTH_CHECK: &str = "NoHealthCheck";
 
+/// What the variables with the hidden words of a health check begin with. The node fills in a word `$(NAME)` of those.
+pub const HEALTH_CHECK: &str = "SKIFF_HEALTHCHECK";
+
 /// The PriorityClass of the pods of clones.
 pub const CLONE_CLASS: &str = "skiff-clone";
 

@@ -38,7 +38,7 @@ pub struct Record {
     pub skips_daily_points: bool,
 }
 
-/// One numbered version of a project, or an attempt at one. It holds no secret value.
+/// One numbered version of a project, or an attempt at one. The texts that may have a password are stored apart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Release {

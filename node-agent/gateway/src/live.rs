@@ -191,6 +191,8 @@ impl LiveTable {
         failing.sort_by_key(|record| {
             (record.last == RouteFault::Status(404), Reverse(record.failures))
         });
+        let all = self.outcomes.iter();
+        failing.extend(all.flat_map(|((ingress, service), of)| of.refusals(ingress, service, now)));
         failing.truncate(ROUTE_FAILURES_MAX);
         failing
     }

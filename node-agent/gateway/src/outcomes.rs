@@ -1,13 +1,13 @@
 //! The outcomes of the latest requests of one Ingress to one Service, for the diagnosis. A successful request never
 //! takes a lock, and on a route without recent failures it only reads atomics.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use skiff_api::observation::{RouteFailures, RouteFault};
+use skiff_api::observation::{Limit, RouteFailures, RouteFault};
 
 use crate::locks::lock;
 use crate::route::IngressRef;
@@ -16,6 +16,9 @@ use crate::route::IngressRef;
 const WINDOW: usize = 32;
 /// Failures are forgotten this long after the last one, since a route without traffic cannot show that it works again.
 const EXPIRY: Duration = Duration::from_secs(600);
+
+/// How long a refusal is reported. A visitor takes a while to complain.
+const REFUSAL_EXPIRY: Duration = Duration::from_secs(24 * 3600);
 
 /// The share of rejected requests from which the route is at fault, and not its clients.
 const REJECTED_TENTHS: u32 = 9;
@@ -27,6 +30,8 @@ pub(crate) struct Outcomes {
     rejections: Window,
     /// Here it is a response of 404.
     misses: Window,
+    /// How many requests each limit has refused, and when the last one. Successes do not end those.
+    refusals: Mutex<BTreeMap<Limit, (u32, Instant)>>,
 }
 
 impl Outcomes {
@@ -54,6 +59,39 @@ impl Outcomes {
                 window.succeeded()
             }
         }
+    }
+
+    pub(crate) fn refused(&self, limit: Limit, now: Instant) {
+        let mut all = lock(&self.refusals);
+        let count = all.get(&limit).map_or(0, |(count, _)| *count);
+        all.insert(limit, (count.saturating_add(1), now));
+    }
+
+    /// A record for each limit that has refused requests.
+    pub(crate) fn refusals(
+        &self,
+        ingress: &IngressRef,
+        service: &str,
+        now: Instant,
+    ) -> Vec<RouteFailures> {
+        let mut all = lock(&self.refusals);
+        all.retain(|_, (_, at)| now.saturating_duration_since(*at) < REFUSAL_EXPIRY);
+        let record = |(limit, (count, at)): (&Limit, &(u32, Instant))| RouteFailures {
+            namespace: ingress.namespace.to_string(),
+            ingress: ingress.name.to_string(),
+            service: service.to_owned(),
+            requests: *count,
+            failures: *count,
+            successes_since: 0,
+            last: RouteFault::Refused(*limit),
+            last_millis_ago: now
+                .saturating_duration_since(*at)
+                .as_millis()
+                .try_into()
+                .unwrap_or(u64::MAX),
+            endpoint: None,
+        };
+        all.iter().map(record).collect()
     }
 
     /// Forgets all requests, because they say nothing about the route as it is now.

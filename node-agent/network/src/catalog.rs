@@ -135,6 +135,8 @@ pub struct Service {
     /// The additional DNS names from the annotation [`skiff_node_contract::alias::ALIASES`], in lower case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
+    /// The networks of several Compose projects on which its names resolve too.
+    pub networks: Vec<String>,
     /// The addresses of a Compose service's replicas, from [`skiff_api::replicas::ADDRESSES`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replica_addresses: Vec<Ipv4Addr>,

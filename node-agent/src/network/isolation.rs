@@ -8,9 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::Labels;
+use skiff_api::isolation::MEMBER_OF;
 use skiff_client::Client;
 use skiff_network::catalog::ServiceKey;
 use skiff_network::rules::{OwnPod, OwnPods, Policies, follow_policies};
+use skiff_node_contract::compose::CLONE_CLASS;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -19,9 +21,23 @@ use crate::pod::container_config::host_ports;
 use crate::pod::observed::ObservedPods;
 use crate::pod::{DesiredPod, Pods, Role};
 
-/// How long a starting pod waits for its network policy rules. The pod then starts anyway and gets an Event, and the
-/// node's condition reports the failure.
+/// How long one attempt to start a pod waits for its network policy rules.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Why a pod may not start yet.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unenforced {
+    #[error("the NetworkPolicies have not been received from the servers")]
+    Unknown,
+    #[error(
+        "the pod has the priority class of a clone, and no NetworkPolicy limits its egress; clone again, or remove its priorityClassName"
+    )]
+    OpenClone,
+    #[error(
+        "the nftables rules for the pod are not in effect; see the node's condition NetworkUnavailable"
+    )]
+    NoRules,
+}
 
 /// Registers this node's pods with the nftables syncer and tracks which policies are enforced.
 #[derive(Clone, Debug)]
@@ -148,22 +164,35 @@ impl Isolation {
     ///
     /// # Errors
     /// The wait timed out.
-    pub(crate) async fn known(&self, pod: &DesiredPod) -> Result<bool, String> {
-        let mut policies = self.policies.clone();
-        let known = policies.wait_for(|policies| policies.is_known());
-        match timeout(WAIT_TIMEOUT, known).await {
-            Ok(Ok(policies)) => Ok(selects(&policies, pod)),
-            Ok(Err(_)) | Err(_) => {
-                Err("the network policies have not been received from the servers".to_owned())
-            }
+    pub(crate) async fn known(&self, pod: &DesiredPod) -> Result<bool, Unenforced> {
+        let labels = labels(pod);
+        let is_clone = pod.spec().priority_class_name.as_deref() == Some(CLONE_CLASS);
+        let is_confined = |policies: &Policies| {
+            !is_clone || policies.restrict_egress(&pod.pod.namespace, &labels)
+        };
+        // Policies are written before their pods, but arrive through another watch.
+        let have_arrived = |policies: &Arc<Policies>| {
+            policies.is_known()
+                && is_confined(policies)
+                && (labels.get(MEMBER_OF).is_none()
+                    || policies.restrict(&pod.pod.namespace, &labels))
+        };
+        timeout(WAIT_TIMEOUT, self.policies.clone().wait_for(have_arrived)).await.ok();
+        let policies = self.policies.borrow();
+        if !policies.is_known() {
+            return Err(Unenforced::Unknown);
         }
+        if !is_confined(&policies) {
+            return Err(Unenforced::OpenClone);
+        }
+        Ok(selects(&policies, pod))
     }
 
     /// Waits until the kernel enforces the pod's policies for address `at`, or until no policy selects the pod.
     ///
     /// # Errors
     /// The wait timed out.
-    pub(crate) async fn enforced(&self, pod: &DesiredPod, at: Ipv4Addr) -> Result<(), String> {
+    pub(crate) async fn enforced(&self, pod: &DesiredPod, at: Ipv4Addr) -> Result<(), Unenforced> {
         let (mut policies, mut enforced) = (self.policies.clone(), self.enforced.clone());
         let holds = |enforced: &Option<Arc<Policies>>| {
             let enforced = enforced.as_ref();
@@ -177,9 +206,7 @@ impl Isolation {
         };
         match timeout(WAIT_TIMEOUT, settled).await {
             Ok(true) => Ok(()),
-            Ok(false) | Err(_) => {
-                Err("the nftables rules for the pod are not installed yet".to_owned())
-            }
+            Ok(false) | Err(_) => Err(Unenforced::NoRules),
         }
     }
 }

@@ -96,6 +96,7 @@ pub struct DockerRuntime {
     details: list::InspectionCache,
     addresses: addresses::Addresses,
     attached: attached::Attached,
+    failed_commands: facts::FailedCommands,
     eager_sandboxes: bool,
     /// The image store as last queried, so that measuring its disk needs no answer from Docker.
     last_store: tokio::sync::watch::Sender<Option<ImageStore>>,
@@ -118,6 +119,7 @@ impl DockerRuntime {
             details: list::InspectionCache::default(),
             addresses: addresses::Addresses::default(),
             attached: attached::Attached::default(),
+            failed_commands: Default::default(),
             eager_sandboxes: config.eager_sandboxes,
             last_store: Default::default(),
         })
@@ -429,7 +431,7 @@ impl Runtime for DockerRuntime {
     }
 
     fn facts<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, Option<ContainerFacts>> {
-        Box::pin(async { Ok(list::inspect(&self.docker, &id.0).await?.map(facts::of)) })
+        Box::pin(self.facts_of(id))
     }
 
     fn anonymous_volumes<'a>(&'a self, id: &'a ContainerId) -> RuntimeFuture<'a, volume::Paths> {
@@ -453,7 +455,7 @@ impl Runtime for DockerRuntime {
         id: &'a ContainerId,
         exec: &'a ExecSpec,
     ) -> RuntimeFuture<'a, ExecOutcome> {
-        Box::pin(exec::exec(&self.docker, id, exec))
+        Box::pin(self.run_handler(id, exec))
     }
 
     fn open<'a>(

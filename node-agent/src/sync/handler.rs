@@ -19,7 +19,7 @@ use tokio::net::TcpStream;
 pub use self::http::{Get, SuccessCriterion};
 use crate::runtime::{ContainerId, Runtime};
 
-/// Maximum number of response bytes to read. They may be quoted in an Event.
+/// Maximum number of response bytes to read.
 const RESPONSE_BYTES_MAX: usize = 1024;
 
 /// The `User-Agent` of probe requests. Same as the kubelet's, because applications filter on `kube-probe` in their logs

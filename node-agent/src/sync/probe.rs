@@ -100,6 +100,7 @@ struct Prober {
 impl Prober {
     /// Runs all of the container's probes until dropped.
     async fn run(mut self, known: ProbeResults) {
+        self.reveal_words().await;
         let may_be_ready = self.apply_compose_options().await;
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
             // Early failures count towards the threshold, which is ample for a Compose service.

@@ -38,6 +38,7 @@ pub use self::hazard::Hazard;
 pub use self::report::{Filled, Report};
 use super::{DataFailure, Repository, Session, WAIT, age_of, by_id, now};
 use crate::Error;
+use crate::objects::guards::Guards;
 use crate::objects::ready;
 use confine::Confinement;
 use nodes::Nodes;
@@ -70,6 +71,8 @@ pub struct Options {
     pub leases: Vec<LeaseId>,
     /// The changes of their records that are part of the exchange.
     pub record_writes: Vec<skiff_records::request::Request>,
+    /// What protects the restored namespaces today.
+    pub guards: Vec<Guards>,
     /// What the user has agreed to.
     pub accepted: Vec<Hazard>,
 }
@@ -103,6 +106,7 @@ impl Default for Options {
             takes_newest: false,
             leases: Vec::new(),
             record_writes: Vec::new(),
+            guards: Vec::new(),
             accepted: Vec::new(),
         }
     }
@@ -201,8 +205,10 @@ async fn restore(
         restore.use_todays_rights(objects).await?;
         warnings = restore.keep_removed_people_out(objects).await?;
         restore.keep_owners_of_host_names(objects).await?;
+        warnings.extend(args.guards.iter().flat_map(|today| today.keep_among(objects)));
         if let Some(clone) = clone {
             warnings.extend(clone.apply(objects));
+            clone.describe(objects, &mut restore.report);
         }
     }
     let mut plan = Inputs {
@@ -287,7 +293,7 @@ impl Restore<'_> {
             dry_run: self.args.dry_run,
             warnings: plan.warnings.clone(),
             errors: plan.errors.clone(),
-            ..Report::default()
+            ..std::mem::take(&mut self.report)
         };
         for danger in &plan.dangers {
             self.avoid(danger).await?;

@@ -4,6 +4,8 @@ mod copy;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::gateway::FIRST_ANSWER;
@@ -12,6 +14,7 @@ use skiff_api::{Key, Kind, Reason};
 use skiff_client::request::{collection_path, object_path};
 use skiff_client::{Client, ClientError, Patch, WriteOptions};
 use skiff_diagnosis::plan;
+use skiff_objects::AnyObject as _;
 
 pub(crate) use self::copy::copy;
 use super::merge::{self, LAST_APPLIED};
@@ -32,6 +35,8 @@ pub struct Desired {
     pub form: Form,
     /// For a Deployment, the check of its new pods. It is no part of the manifest.
     pub first_answer: Option<String>,
+    /// The annotations that it also gets if it is created. They are no part of the manifest either.
+    pub by_hand: BTreeMap<String, String>,
 }
 
 /// What the fields of a [`Desired`] are.
@@ -105,7 +110,7 @@ impl Desired {
     /// An object without a check.
     #[must_use]
     pub const fn new(key: Key, value: Value, form: Form) -> Self {
-        Self { key, value, form, first_answer: None }
+        Self { key, value, form, first_answer: None, by_hand: BTreeMap::new() }
     }
 
     /// The manifest that the object will have in its annotation.
@@ -154,6 +159,9 @@ impl Desired {
         };
         if self.first_answer.is_some() {
             self.annotate(&mut object);
+        }
+        for (key, value) in &self.by_hand {
+            object.metadata_mut().annotations_mut().insert(key, value);
         }
         object
     }

@@ -15,6 +15,7 @@ use super::project::Project;
 use super::releasing::{Data, Options, Releasing};
 use super::switch::Running;
 use super::target::Target;
+use super::undo::note_refusal;
 use crate::Error;
 
 /// A release in the making.
@@ -93,6 +94,22 @@ impl Attempt {
         options: Options,
     ) -> Result<Vec<Running>, Box<Failure>> {
         self.0.run(Releasing::new(Arc::new(target.clone()), options, Data::Keep)).await
+    }
+
+    /// Like [`Self::end`], for a refusal. If the project has nothing else, no record of it stays.
+    pub async fn withdraw(mut self, message: &str) {
+        let is_all = self.basis().record.items.is_empty()
+            && self.release().left.is_empty()
+            && self.release().step <= Step::Check;
+        let Project { client, namespace, .. } = self.project();
+        // Without any write, the user's last command would be an earlier one.
+        if is_all
+            && note_refusal(client, namespace).await.is_ok()
+            && self.project().delete_record().await.is_ok()
+        {
+            self.release_mut().number = 0;
+        }
+        Box::pin(self.end(message)).await;
     }
 
     /// Frees the lease. If the attempt has no outcome yet, it has failed for the reason in `message`.

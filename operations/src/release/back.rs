@@ -137,10 +137,10 @@ pub(super) struct Restoration<'a> {
 }
 
 impl Basis {
-    /// What brings back the release with this snapshot and this number.
+    /// What brings back the release with this snapshot and this number. It opens nothing that is closed today.
     pub(super) fn restoration(&self, snapshot: &Snapshot, number: u32) -> Target {
         let restoration = Restoration {
-            snapshot,
+            snapshot: &snapshot.guarded(&self.guards()).0,
             namespace: &self.namespace,
             live: &self.live,
             replicas: replicas_after(self.record.items.iter(), number),

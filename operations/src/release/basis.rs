@@ -16,6 +16,7 @@ use super::view::{self, Template, is_workload};
 use super::writers::Comparison;
 use super::{Stored, find};
 use crate::Refusal;
+use crate::objects::guards::Guards;
 use crate::objects::merge::LAST_APPLIED;
 use crate::objects::write::{Desired, copy};
 
@@ -85,6 +86,17 @@ impl Basis {
     pub fn replicas(&self, service: &str) -> Option<i32> {
         let key = Key::new(Kind::Deployment, &self.namespace, service);
         view::replicas(find(&self.live, &key)?)
+    }
+
+    /// What protects the project today, or did so before `down`.
+    #[must_use]
+    pub fn guards(&self) -> Guards {
+        let today = if self.is_down() && self.record.current().is_some() {
+            self.snapshot.clone()
+        } else {
+            self.without_leftovers()
+        };
+        today.guards(&self.namespace)
     }
 
     /// A good release.
@@ -247,6 +259,7 @@ impl Basis {
         let others = self.live.iter().filter(|(key, _)| !self.is_left(key));
         others.for_each(|stored| found.add(stored));
         found.drop_unused();
+        found.inherit_guards(&self.snapshot.guards(&self.namespace));
         found
     }
 

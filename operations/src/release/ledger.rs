@@ -7,6 +7,7 @@ use skiff_records::release::{self, Outcome, Record, Release, Source, Step};
 use skiff_records::request::Request;
 
 use super::basis::Basis;
+use super::details::Details;
 use super::machine::Action;
 use super::snapshot::Snapshot;
 use super::target::{Role, Target};
@@ -95,7 +96,8 @@ impl Ledger {
             .collect();
         let lasting: Vec<_> =
             live.iter().filter(|(key, _)| !one_time.contains(&key)).cloned().collect();
-        let snapshot = Snapshot::of(&lasting);
+        let mut snapshot = Snapshot::of(&lasting);
+        snapshot.inherit_guards(&self.basis.snapshot.guards(&self.release.namespace));
         let parts = snapshot.pack(&self.record_name());
         self.release.content = parts.iter().map(|(name, _)| name.clone()).collect();
         self.release.images = images;
@@ -133,6 +135,7 @@ impl Ledger {
         }
         let mut record = self.basis.record.clone();
         record.items.iter_mut().for_each(|release| release.left.clear());
+        Details::take(&mut record);
         let path = object_path(&self.key(Kind::ConfigMap, &self.record_name()), None);
         Some(Request::new("PATCH", path, &json!({"data": record.to_data()})))
     }

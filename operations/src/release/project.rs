@@ -7,6 +7,7 @@ use skiff_objects::AnyObject as _;
 use skiff_records::release::{self, COMPOSE_PROJECT};
 
 use super::Stored;
+use crate::data::Session;
 use crate::objects::merge::LAST_APPLIED;
 use crate::objects::with_retries;
 use crate::{Observer, Progress};
@@ -38,6 +39,17 @@ pub struct Project {
 }
 
 impl Project {
+    /// The project with this value of its label.
+    pub(super) fn named(session: &Session, namespace: &str, name: String) -> Self {
+        Self {
+            client: session.client.clone(),
+            namespace: namespace.to_owned(),
+            format_8_name: name.clone(),
+            name,
+            observer: session.observer.clone(),
+        }
+    }
+
     /// Its objects, in deletion order.
     ///
     /// # Errors

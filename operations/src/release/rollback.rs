@@ -105,6 +105,7 @@ impl Project {
                     self.snapshot(&earlier.content).await?
                 };
                 notes = returning_variables(&Snapshot::of(&basis.live), &snapshot);
+                notes.extend(snapshot.guarded(&basis.guards()).1);
                 basis.restoration(&snapshot, number)
             }
             Return::Removal => {

@@ -11,10 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::{Key, Kind, json};
 use skiff_engine::object::references::config_references;
-use skiff_objects::{EnvVar, Pod, Secret};
+use skiff_objects::{AnyObject as _, EnvVar, Pod, Secret};
 
 use super::Stored;
 use super::view::{self, Template};
+use crate::objects::guards::{self, Guards};
 use crate::objects::write::copy;
 
 /// The bytes in one Secret, which holds at most 1 MiB.
@@ -30,6 +31,9 @@ pub(super) struct Snapshot {
     pub(super) objects: BTreeMap<String, Value>,
     /// The number of pods of each Deployment.
     pub(super) replicas: BTreeMap<String, i32>,
+    /// The protected Ingresses that have been removed before it, as by `down SERVICE`, and their passwords.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) former_guards: Vec<Value>,
 }
 
 /// The name and the bytes of one Secret of a stored snapshot.
@@ -82,7 +86,41 @@ impl Snapshot {
         all.filter_map(move |(id, object)| Some((key(namespace, id)?, object)))
     }
 
-    /// Removes the ConfigMaps and Secrets that no workload refers to.
+    /// What protects its sites, and those that it no longer has.
+    pub(super) fn guards(&self, namespace: &str) -> Guards {
+        let objects = self.objects.values().chain(&self.former_guards).cloned().collect();
+        Guards { namespace: namespace.to_owned(), objects }
+    }
+
+    /// Remembers the protections of the sites that the release before it had, and that it lacks.
+    pub(super) fn inherit_guards(&mut self, before: &Guards) {
+        let is_ingress = |object: &&Value| object.kind() == "Ingress";
+        self.former_guards.clear();
+        for ingress in before.objects.iter().filter(is_ingress) {
+            let mut own = self.objects.values().filter(is_ingress);
+            if guards::protections(ingress).is_empty()
+                || own.any(|own| guards::is_same_site(own, ingress))
+            {
+                continue;
+            }
+            let name = guards::passwords_of(ingress, &before.namespace);
+            let is_its =
+                |object: &&Value| object.kind() == "Secret" && Some(json::name(object)) == name;
+            self.former_guards.push(ingress.clone());
+            self.former_guards.extend(before.objects.iter().find(is_its).cloned());
+        }
+    }
+
+    /// The same release with today's protections, and a sentence for each that differs.
+    pub(super) fn guarded(&self, today: &Guards) -> (Self, Vec<String>) {
+        let mut objects = self.objects.values().cloned().collect();
+        let notes = today.keep(&mut objects);
+        let with_id =
+            |object: Value| (format!("{}/{}", object.kind(), json::name(&object)), object);
+        (Self { objects: objects.into_iter().map(with_id).collect(), ..self.clone() }, notes)
+    }
+
+    /// Removes the ConfigMaps and Secrets that no workload and no Ingress refers to.
     pub(super) fn drop_unused(&mut self) {
         let mut used = BTreeSet::new();
         for (_, workload) in self.iter("").filter(|(key, _)| view::is_workload(key)) {
@@ -93,6 +131,8 @@ impl Snapshot {
             let logins = Pod::of(pod).spec().image_pull_secrets();
             used.extend(logins.iter().map(|login| Key::new(Kind::Secret, "", login.name())));
         }
+        let passwords = self.objects.values().filter_map(|object| guards::passwords_of(object, ""));
+        used.extend(passwords.map(|name| Key::new(Kind::Secret, "", name)));
         let is_used = |key: Key| !is_config(&key) || used.contains(&key);
         self.objects.retain(|id, _| key("", id).is_some_and(is_used));
     }

@@ -6,16 +6,20 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
 use skiff_client::{ClientError, DeleteOptions, ListOptions, Patch, WriteOptions};
-use skiff_objects::AnyObject as _;
+use skiff_objects::{AnyObject as _, Secret};
 use skiff_records::release::{LABEL, Record, Release, Standing};
 
 use super::basis::Basis;
+use super::details::Details;
 use super::lease::Clock;
 use super::project::Project;
 use super::snapshot::{Part, Snapshot};
 use super::view::Template;
 use crate::Error;
 use crate::objects::with_retries;
+
+/// The key of the [`Details`], in the Secret that has the record's name.
+const DETAILS: &str = "details";
 
 #[derive(Deserialize)]
 struct StoredPart {
@@ -97,10 +101,25 @@ impl Project {
 
     pub(super) async fn record(&self) -> Result<Record, Error> {
         let key = self.own_key(Kind::ConfigMap);
-        match with_retries(|| self.client.get_opt::<Value>(&key)).await? {
-            Some(stored) => Record::read(&stored).map_err(|_| self.damaged(&key)),
-            None => Ok(Record::default()),
+        let Some(stored) = with_retries(|| self.client.get_opt::<Value>(&key)).await? else {
+            return Ok(Record::default());
+        };
+        let mut record = Record::read(&stored).map_err(|_| self.damaged(&key))?;
+        if Details::are_missing_from(&record) {
+            self.details().await?.add_to(&mut record);
         }
+        Ok(record)
+    }
+
+    /// A user who may not read Secrets gets none.
+    async fn details(&self) -> Result<Details, ClientError> {
+        let key = self.own_key(Kind::Secret);
+        let secret: Secret = match with_retries(|| self.client.get_opt(&key)).await {
+            Err(error) if error.is(Reason::Forbidden) => return Ok(Details::default()),
+            found => found?.unwrap_or_default(),
+        };
+        let text = STANDARD.decode(secret.data().text(DETAILS)).unwrap_or_default();
+        Ok(serde_json::from_slice(&text).unwrap_or_default())
     }
 
     /// The record and the objects, for a command that has the lease or writes nothing.
@@ -141,9 +160,23 @@ impl Project {
     }
 
     pub(super) async fn save_record(&self, record: &Record) -> Result<(), Error> {
+        let mut record = record.clone();
+        let details = Details::take(&mut record);
+        if !details.is_empty() {
+            let key = self.own_key(Kind::Secret);
+            let data = json!({DETAILS: STANDARD.encode(json!(details).to_string())});
+            with_retries(|| self.put(&key, &data)).await?;
+        }
         let key = self.own_key(Kind::ConfigMap);
         let data = record.to_data();
         Ok(with_retries(|| self.put(&key, &data)).await?)
+    }
+
+    pub(super) async fn delete_record(&self) -> Result<(), ClientError> {
+        self.client
+            .delete(&self.own_key(Kind::ConfigMap), &DeleteOptions::default())
+            .await
+            .map(drop)
     }
 
     async fn put(&self, key: &Key, data: &Value) -> Result<(), ClientError> {
@@ -169,7 +202,8 @@ impl Project {
         let listed = self.client.list(Kind::Secret, Some(&self.namespace), &options);
         let secrets: Vec<Value> = listed.await?.items;
         for name in secrets.iter().map(|secret| secret.metadata().name().to_owned()) {
-            if record.items.iter().all(|release| !release.content.contains(&name)) {
+            let has_details = *self.own_key(Kind::Secret).name == name;
+            if !has_details && record.items.iter().all(|release| !release.content.contains(&name)) {
                 let key = self.key(Kind::Secret, &name);
                 self.client.delete(&key, &DeleteOptions::default()).await?;
             }

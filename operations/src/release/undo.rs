@@ -79,7 +79,9 @@ impl Undo {
             Some(object) if object.name == REFUSED => return Ok(Self::Refused),
             Some(object) => Key::new(Kind::ConfigMap, &object.namespace, &object.name),
         };
-        let stored: Value = client.get(&key).await?;
+        let Some(stored) = client.get_opt::<Value>(&key).await? else {
+            return Ok(Self::Refused);
+        };
         let record = Record::read(&stored).unwrap_or_default();
         let number = number_of(&record, command.id).ok_or(Refusal::NoEarlierRelease)?;
         // An undo by the server may also have written the record.

@@ -41,11 +41,11 @@ fn a_container_that_exits_at_once_backs_off_and_its_last_output_is_reported() {
     assert_eq!(last["exitCode"], 7, "{last}");
     let message = event(&cluster, "hasty", "BackOff");
     assert!(message.contains("Back-off restarting failed container"), "{message}");
-    let told = wait::until("the last line is in an event", PODS_MAX, || {
-        let events = events_of(&cluster, "hasty");
-        events.iter().find(|event| event.contains("no more rum")).cloned().ok_or(events.join("; "))
+    assert!(events_of(&cluster, "hasty").iter().all(|event| !event.contains("no more rum")));
+    wait::until("`why` quotes the last line", PODS_MAX, || {
+        let said = cluster.skiff("why pod/hasty").out;
+        said.contains("no more rum").then_some(()).ok_or(said)
     });
-    assert!(told.contains("no more rum"), "{told}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ fn what_works_under_docker_compose_works_under_skiff() {
 }
 
 mod full {
+    mod reach;
     mod upgrade;
 
     use super::campaign;

@@ -10,6 +10,7 @@ mod identity;
 mod images;
 mod life;
 mod owners;
+mod private;
 mod releases;
 mod scripts;
 

@@ -12,7 +12,7 @@ const ROOTED_STRING_PATHS: usize = 693;
 /// Searches in an object's text. They may skip work, and must decide nothing.
 const SUBSTRING_SEARCHES: usize = 49;
 /// `Result<_, String>`. Define an error type.
-const STRING_ERRORS: usize = 244;
+const STRING_ERRORS: usize = 242;
 /// `io::Error::other`, whose cause is only text.
 const OTHER_ERRORS: usize = 263;
 

@@ -30,6 +30,9 @@ pub struct CloneArgs {
     /// Let the clone's pods connect to everything except the original's pods
     #[arg(long)]
     pub allow_egress: bool,
+    /// Serve the clone at NEW.clone.HOST, which anyone can guess [default: at names with a random part]
+    #[arg(long)]
+    pub publish: bool,
     /// Output format [default: text]
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<VersionFormat>,

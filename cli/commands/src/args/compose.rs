@@ -184,6 +184,12 @@ pub struct UpArgs {
     /// Stop serving this host name, which is no longer in the Compose file; may be repeated
     #[arg(long = "drop-host", value_name = "NAME", value_delimiter = ',')]
     pub dropped_hosts: Vec<String>,
+    /// Let this host name lose the `allow` or `auth` that is no longer in the Compose file; may be repeated
+    #[arg(long = "open-host", value_name = "NAME", value_delimiter = ',')]
+    pub opened_hosts: Vec<String>,
+    /// Whether `run` only prepares its pod, and releases nothing.
+    #[arg(skip)]
+    pub is_for_run: bool,
     /// Build the images of the services with `build`, and send them to the cluster
     #[arg(long)]
     pub build: bool,
@@ -253,6 +259,12 @@ pub struct DeployArgs {
     /// Platform to build for and to run on, such as linux/arm64 [default: as last time, at first that of most nodes]
     #[arg(long, value_name = "PLATFORM")]
     pub platform: Option<String>,
+    /// Admit only visitors from this address or range; may be repeated, and '' admits all [default: as last time]
+    #[arg(long, value_name = "RANGE", value_delimiter = ',')]
+    pub allow: Vec<String>,
+    /// Ask visitors for this login; may be repeated, and '' removes all [default: as last time]
+    #[arg(long, value_name = "USER:PASSWORD")]
+    pub auth: Vec<String>,
     /// Serve plain HTTP, until the next --host
     #[arg(long)]
     pub no_https: bool,
@@ -333,6 +345,9 @@ pub struct ReleaseArgs {
     /// Go on although a service no longer gets the files of this claim or host path, which stay there; may be repeated
     #[arg(long, value_name = "DATA")]
     pub leave_data: Vec<String>,
+    /// Close a project of an earlier version to the cluster's other workloads, which may use it today
+    #[arg(long)]
+    pub isolate: bool,
     /// Go on although this may harm the project, and accept any answer of the new version
     #[arg(long)]
     pub force: bool,

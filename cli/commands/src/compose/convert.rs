@@ -7,6 +7,7 @@ mod container;
 mod content;
 mod environment;
 pub(super) mod extension;
+mod guard;
 mod health;
 mod hostname;
 mod image;
@@ -35,10 +36,12 @@ use skiff_objects::Workload;
 use skiff_operations::release::Until;
 use skiff_operations::release::dependencies::{DEPENDS_ON, Link};
 
+pub(super) use build::ObjectBuilder;
+pub(super) use guard::ALLOWLIST;
 pub(super) use image::{Build, Image};
 pub(super) use pre_start::PRECEDES;
 pub(super) use route::{HTTPS_ONLY, Route, Site};
-pub(super) use secrecy::VARIABLES;
+pub(super) use secrecy::{Secrecy, VARIABLES};
 pub(super) use volumes::{DIRECTORY, EXTERNAL, VOLUME, Wish, anonymous_claim};
 
 use super::diagnostic::{Diagnostics, KeyPath};
@@ -52,7 +55,6 @@ use content::Contents;
 use mount::Mount;
 use names::Names;
 use networks::Networks;
-use secrecy::Secrecy;
 use service::ConvertedService;
 use volumes::Volumes;
 

@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_objects::{EnvVar, Secret};
 use skiff_operations::objects::merge::LAST_APPLIED;
+use skiff_operations::objects::{guards, logins};
 use skiff_operations::release::Basis;
 use skiff_operations::release::view::{Route, Template, is_workload};
 
-use super::convert::PRECEDES;
+use super::convert::{ALLOWLIST, ObjectBuilder, PRECEDES};
 use super::load::Variables;
 use super::project::{self, Project, ProjectName};
 use super::{marks, text, up};
@@ -76,6 +77,8 @@ fn given_flags(args: &DeployArgs, variables: &Variables) -> Vec<String> {
     let settings = [
         ("--host", !args.hosts.is_empty()),
         ("--no-https", args.no_https),
+        ("--allow", !args.allow.is_empty()),
+        ("--auth", !args.auth.is_empty()),
         ("--port", args.port.is_some()),
         ("--replicas", args.replicas.is_some()),
         ("--migrate", args.migrate.is_some()),
@@ -95,6 +98,7 @@ fn repeated_flags(args: &DeployArgs, given: &Variables, name: &str, basis: &Basi
     let settings = [
         ("--host", args.hosts == route.hosts),
         ("--no-https", !route.hosts.is_empty() && route.certified.is_empty()),
+        ("--allow", args.allow == allowed(object(Kind::Ingress))),
         ("--port", args.port == port),
         ("--replicas", args.replicas.map(i64::from) == basis.replicas(name).map(i64::from)),
         ("--migrate", args.migrate.as_ref() == basis.inherited().map(|release| &release.migrate)),
@@ -210,6 +214,13 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
         _ if migrate.contains(SHELL_CHARACTERS) => json!([{"command": ["/bin/sh", "-c", migrate]}]),
         _ => json!([{"command": migrate}]),
     };
+    let mut extension = ObjectBuilder::default();
+    if !hosts.is_empty() || !args.allow.is_empty() || !args.auth.is_empty() {
+        let ingress = object(Kind::Ingress);
+        extension.set("allow", given_or(&args.allow, allowed(ingress)));
+        extension.set("auth", given_or(&args.auth, stored_logins(basis, ingress)));
+    }
+    extension.put("host", hosts).put("port", port).put("https", https);
     Ok(json!({
         // The name alone could be that of the base image.
         "image": format!("skiff-deploy/{name}"),
@@ -220,8 +231,34 @@ fn service(args: &DeployArgs, name: &str, basis: &Basis, migrate: &str) -> Resul
         "pre_start": steps,
         "annotations": {GIVEN_PORT: port},
         "deploy": {"replicas": replicas},
-        "x-skiff": {"host": hosts, "port": port, "https": https},
+        "x-skiff": Value::from(extension),
     }))
+}
+
+/// The values of a flag, of which `''` removes all.
+fn given_or(given: &[String], current: Vec<String>) -> Vec<String> {
+    match given {
+        [] => current,
+        [only] if only.is_empty() => Vec::new(),
+        _ => given.to_vec(),
+    }
+}
+
+/// The ranges that `--allow` has given an Ingress.
+fn allowed(ingress: &Value) -> Vec<String> {
+    let applied = guards::applied(ingress);
+    json::annotation(&applied, ALLOWLIST).split_terminator(',').map(str::to_owned).collect()
+}
+
+/// The logins that `--auth` has given it, with hashes. If their Secret is gone or a clone's, a password that nobody knows
+/// keeps the site closed.
+fn stored_logins(basis: &Basis, ingress: &Value) -> Vec<String> {
+    let applied = guards::applied(ingress);
+    let Some(name) = guards::passwords_of(&applied, "") else {
+        return Vec::new();
+    };
+    let unknown = || vec![format!("nobody:{:032x}", rand::random::<u128>())];
+    basis.object(Kind::Secret, name).map_or_else(unknown, logins::stored)
 }
 
 /// The variables that this command has given the current release, with the values that they have there. Someone may

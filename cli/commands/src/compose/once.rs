@@ -14,9 +14,8 @@ use skiff_operations::release::dependencies::add_dependencies;
 use skiff_operations::release::{LABEL_VERSION, Stored, view};
 use skiff_records::release::DEFAULT_HOSTNAME;
 
-use super::convert::{Destination, OrderedService};
+use super::convert::{Destination, OrderedService, Secrecy};
 use super::inspect::{self, Deployed};
-use super::load::Variables;
 use super::project::Project;
 use super::up::{self, undeployed};
 use super::{control, deploy, marks, text};
@@ -29,8 +28,14 @@ use crate::verbs::session;
 /// What differs from the service.
 struct Task<'a> {
     args: &'a ComposeRunArgs,
-    command: &'a [String],
-    variables: Variables,
+    /// The container's `command`, if `--entrypoint` replaces it.
+    entrypoint: Option<Vec<String>>,
+    /// Its `args`.
+    command: Vec<String>,
+    /// The entries of `env` that refer to `secrets`.
+    variables: Vec<Value>,
+    /// The Secret with the values of `--env`, and with the words that have a password, if there are any.
+    secrets: Vec<Value>,
 }
 
 pub(super) async fn run(
@@ -39,7 +44,7 @@ pub(super) async fn run(
     args: &ComposeRunArgs,
 ) -> Result<(), CliError> {
     let (service, command) = inspect::service_and_command(&args.of);
-    let task = Task { args, command, variables: deploy::given_variables(&args.of.env)? };
+    let task = Task::new(args, command)?;
     let deployed = Deployed::read(cluster, &args.of.project, service).await?;
     let name = &text::name(&service.concat());
     let known =
@@ -73,14 +78,14 @@ pub(super) async fn run(
         {
             let mut up = up_args(args, service.to_vec());
             // Nothing is released, so an older commit replaces nothing.
-            (up.no_deps, up.release.force) = (true, true);
+            (up.no_deps, up.release.force, up.is_for_run) = (true, true, true);
             let prepared = undeployed::prepare(cluster, project, name, &up);
             let service = print::as_notes(Box::pin(prepared)).await?;
             service.workload().map(|workload| task.pod(name, &workload.value))
         }
         (_, stored) => stored.map(|stored| task.owned_pod(stored)),
     };
-    session::once::run(cluster, &pod.unwrap_or_default(), args.timeout).await
+    session::once::run(cluster, &pod.unwrap_or_default(), &task.secrets, args.timeout).await
 }
 
 fn up_args(args: &ComposeRunArgs, services: Vec<String>) -> UpArgs {
@@ -126,7 +131,27 @@ async fn start_dependencies(
     Box::pin(up::run(connection, &up)).await
 }
 
-impl Task<'_> {
+impl<'a> Task<'a> {
+    fn new(args: &'a ComposeRunArgs, command: &[String]) -> Result<Self, CliError> {
+        let mut secrecy = Secrecy::of_task();
+        for (name, value) in deploy::given_variables(&args.of.env)? {
+            secrecy.hide(name, value);
+        }
+        let mut command = command.to_vec();
+        let entrypoint = args.entrypoint.as_ref().map(|line| {
+            let (mut words, _) = text::split(line).unwrap_or_default();
+            // An empty entrypoint removes the image's, so that the command runs by itself.
+            if words.is_empty() {
+                words = std::mem::take(&mut command);
+            }
+            secrecy.words("SKIFF_RUN_ENTRYPOINT", words)
+        });
+        let command = secrecy.words("SKIFF_RUN_COMMAND", command);
+        let mut secrets = Vec::new();
+        let variables = secrecy.store(&format!("run-{:016x}", rand::random::<u64>()), &mut secrets);
+        Ok(Self { args, entrypoint, command, variables, secrets })
+    }
+
     /// The pod for a deployed service. It goes with its service if this command is killed.
     fn owned_pod(&self, (key, workload): &Stored) -> Pod {
         // A stored pod also has its node, and what admission has added.
@@ -175,23 +200,16 @@ impl Task<'_> {
             container.security_context_mut().remove_run_as_user();
             container.security_context_mut().remove_run_as_group();
         }
-        let mut command = self.command;
-        if let Some(entrypoint) = &self.args.entrypoint {
-            let (mut words, _) = text::split(entrypoint).unwrap_or_default();
-            // An empty entrypoint removes the image's, so that the command runs by itself.
-            if words.is_empty() {
-                words = std::mem::take(&mut command).to_vec();
-            }
-            container.set_command(words.into_iter().map(text::literal).collect::<Value>());
+        if let Some(words) = &self.entrypoint {
+            container.set_command(json!(words));
             container.remove_args();
         }
-        if !command.is_empty() {
-            container.set_args(command.iter().cloned().map(text::literal).collect::<Value>());
+        if !self.command.is_empty() {
+            container.set_args(json!(self.command));
         }
-        container.retain_env(|variable| !self.variables.contains_key(variable.name()));
-        for (name, value) in &self.variables {
-            container
-                .push_env(EnvVar(json!({"name": name, "value": text::literal(value.clone())})));
+        for variable in self.variables.iter().map(EnvVar::of) {
+            container.retain_env(|other| other.name() != variable.name());
+            container.push_env(variable.clone());
         }
     }
 }

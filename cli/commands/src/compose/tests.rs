@@ -13,6 +13,7 @@ use super::files_of;
 use super::load::{Loader, SourceFile, Variables};
 use super::project::ProjectName;
 
+mod access;
 mod binds;
 mod extension;
 mod loading;
@@ -29,6 +30,17 @@ fn converted(files: Files<'_>, profiles: &[&str]) -> (Conversion, Vec<String>) {
 
 /// Like [`converted`]. The project was formerly named `old`, and files named `*.key` are private to the user 1000.
 fn converted_for(
+    files: Files<'_>,
+    profiles: &[&str],
+    target: Destination,
+) -> (Conversion, Vec<String>) {
+    let (mut conversion, remarks) = with_policies(files, profiles, target);
+    conversion.shared.retain(|object| object["kind"] != "NetworkPolicy");
+    (conversion, remarks)
+}
+
+/// Like [`converted_for`], with the policies of the networks among the shared objects.
+fn with_policies(
     files: Files<'_>,
     profiles: &[&str],
     target: Destination,
@@ -244,7 +256,7 @@ fn unsupported_fields_are_reported() {
         ),
         (
             "network_mode: 'service:db'",
-            "services.web.network_mode: not supported; the service gets its own address, and its traffic does not pass through service:db",
+            "! services.web.network_mode: not supported: the service would have its own address, and its traffic would not pass through service:db; run both programs in one container",
         ),
         (
             "volumes: [/data]",

@@ -1,6 +1,8 @@
 //! `skiff compose up` and `skiff deploy`: builds a project's images, converts it, and hands the objects to a release.
 //! The project's objects change only after all builds and checks have passed.
 
+mod access;
+mod addresses;
 mod anonymous;
 pub(super) mod build;
 pub(super) mod claims;
@@ -28,7 +30,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason};
-use skiff_objects::{ContainerPort, Pod};
 use skiff_operations::objects::write::{Desired, Form, Reach};
 use skiff_operations::release::{self, Attempt, Basis, Intent, Options, Running};
 use skiff_records::release::{Action, Source};
@@ -165,7 +166,15 @@ impl Request<'_> {
         let released = Box::pin(self.release(&cluster, &basis, &mut attempt, prepared)).await;
         let number = attempt.release().number;
         let message = released.as_ref().err().map(CliError::line).unwrap_or_default();
-        attempt.end(message.trim_start_matches("error: ")).await;
+        let message = message.trim_start_matches("error: ");
+        if matches!(
+            released,
+            Err(CliError::Usage(_) | CliError::Reported | CliError::Document { .. })
+        ) {
+            attempt.withdraw(message).await;
+        } else {
+            attempt.end(message).await;
+        }
         let (prepared, running) = released?;
         print::note(&format!("Release {number} of {} is current.", self.id.name));
         let announced = self.announce(&cluster, &prepared, &running, &basis).await;
@@ -183,7 +192,7 @@ impl Request<'_> {
         let deadline = Instant::now() + self.args.release.timeout;
         for (step, running) in prepared.conversion.steps.iter().zip(running) {
             let name = &step.unit.name;
-            print_addresses(name, running)?;
+            addresses::announce(name, running)?;
             if !running.is_stopped && step.unit.precedes.is_none() {
                 routes::announce(cluster, &prepared.project, step, &basis.live, deadline).await?;
             }
@@ -252,14 +261,15 @@ impl Request<'_> {
         let args = self.args;
         let existing = &basis.live;
         if !args.release.force {
-            let checked = basis.check_source(source);
-            checked.map_err(skiff_operations::Error::from)?;
+            basis.check_source(source).map_err(skiff_operations::Error::from)?;
         }
         let mut known = Box::pin(self.destination(cluster, project, basis)).await?;
         let contact = routes::prepare(cluster, project, &mut known, args).await?;
         let draft = project.check(&known)?;
         losses::check(project, &draft, basis, &known, args)?;
-        hostnames::pass_on(basis, &target::of(project, &draft, &known, args), &mut known.hostnames);
+        let drafted = target::of(project, &draft, &known, args);
+        Box::pin(access::check(cluster, project, basis, &drafted, args)).await?;
+        hostnames::pass_on(basis, &drafted, &mut known.hostnames);
         let mut images = images::Images::new(cluster, project, basis);
         // As under Docker, a service with `image` and `build` is built if its first pull fails.
         let mut unpulled = BTreeSet::new();
@@ -291,6 +301,7 @@ impl Request<'_> {
         target.left_data.extend(anonymous::disposable_claims(&conversion, basis));
         target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
         target.leaving.extend(pulled);
+        access::complete(basis, &mut target);
         target.built = images.names();
         if known.clone.is_some() && !args.release.force {
             clone::check(&cluster.namespace, &target)?;
@@ -445,29 +456,4 @@ async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliErro
     };
     let value = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": key.name}});
     Ok(is_missing.then(|| Desired::new(key, value, Form::Manifest)))
-}
-
-/// Where a port is published, if it is.
-fn address(pod: &Pod, port: &ContainerPort) -> Option<String> {
-    let number = port.host_port_opt().filter(|number| *number != 0)?;
-    let protocol = if port.protocol() == "UDP" { "/udp" } else { "" };
-    let node = pod.status().host_ip_opt().unwrap_or("its node");
-    Some(match port.host_ip() {
-        "" | "0.0.0.0" => format!(
-            "{node}:{number}{protocol} and at the node's other addresses, including public ones"
-        ),
-        ip if ip.contains(':') => format!("[{ip}]:{number}{protocol}"),
-        ip => format!("{ip}:{number}{protocol}"),
-    })
-}
-
-/// Prints the addresses of a service's published ports.
-fn print_addresses(name: &str, running: &Running) -> Result<(), CliError> {
-    for pod in &running.pods {
-        let ports = pod.spec().containers().iter().take(1).flat_map(|container| container.ports());
-        for address in ports.filter_map(|port| address(pod, port)) {
-            print::line(&format!("{name} listens at {address}"))?;
-        }
-    }
-    Ok(())
 }

@@ -27,34 +27,6 @@ metadata:
   name: db-password
 stringData:
   db_password: s3cret
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: network-back
-spec:
-  ingress:
-  - from:
-    - podSelector:
-        matchLabels:
-          network/back: member
-  podSelector:
-    matchLabels:
-      network/back: member
----
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: network-front
-spec:
-  ingress:
-  - from:
-    - podSelector:
-        matchLabels:
-          network/front: member
-  podSelector:
-    matchLabels:
-      network/front: member
 # db.yaml
 apiVersion: apps/v1
 kind: Deployment
@@ -70,7 +42,8 @@ spec:
     metadata:
       labels:
         app: db
-        network/back: member
+        compose.skiff.io/member-of: shop
+        network.compose.skiff.io/back: member
       annotations:
         compose.skiff.io/default-hostname: shop-db-1
         compose.skiff.io/options: "{\"ownNames\":[\"db\",\"shop-db-1\"],\"volumes\":{\"data\":{\"populate\":true}}}"
@@ -137,7 +110,8 @@ spec:
     metadata:
       labels:
         app: mail
-        network/front: member
+        compose.skiff.io/member-of: shop
+        network.compose.skiff.io/front: member
       annotations:
         compose.skiff.io/default-hostname: shop-mail-1
         compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"mail\",\"shop-mail-1\"]}"
@@ -168,7 +142,8 @@ metadata:
   name: migrate
   labels:
     app: migrate
-    network/back: member
+    compose.skiff.io/member-of: shop
+    network.compose.skiff.io/back: member
   annotations:
     compose.skiff.io/default-hostname: shop-migrate-1
     compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"migrate\",\"shop-migrate-1\"]}"
@@ -209,8 +184,9 @@ spec:
     metadata:
       labels:
         app: web
-        network/back: member
-        network/front: member
+        compose.skiff.io/member-of: shop
+        network.compose.skiff.io/back: member
+        network.compose.skiff.io/front: member
       annotations:
         compose.skiff.io/default-hostname: shop-web-1
         compose.skiff.io/options: "{\"imageHealth\":\"optional\",\"ownNames\":[\"shop-web-1\",\"web\"]}"
@@ -277,13 +253,14 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: web-published
+  annotations:
+    network.skiff.io/fallback: "true"
 spec:
   ingress:
   - ports:
     - port: 8080
       protocol: TCP
-    - port: 9090
-      protocol: TCP
   podSelector:
     matchLabels:
       app: web
+      compose.skiff.io/member-of: shop

@@ -8,7 +8,7 @@ use skiff_api::{Key, Kind, Millis};
 use skiff_objects::settings;
 use skiff_operations::data::drill::{self, Runner};
 use skiff_operations::data::recover::{self, Recovery};
-use skiff_operations::data::restore::clone::{self, Purpose};
+use skiff_operations::data::restore::clone;
 use skiff_operations::data::restore::{Options, Report, Scope};
 use skiff_operations::data::{Repository, Session};
 use skiff_operations::{Error, Progress, release};
@@ -117,7 +117,7 @@ impl Task {
                     at: at.transpose()?,
                     schedule: given(form, "schedule"),
                     ttl: ttl.ok_or(Invalid::Period)?,
-                    allow_egress: false,
+                    ..clone::Request::default()
                 })
             }
             Command::Drill => Self::Drill(key()?.name.to_string(), given(form, "schedule")),
@@ -188,7 +188,9 @@ impl Task {
                 let repository = Repository::of(&session, schedule.as_deref(), None).await?;
                 Some(Box::pin(release::restore(&repository, &scope, &options)).await?)
             }
-            Self::Clone(request) => Some(Box::pin(request.create(&session, Purpose::Use)).await?),
+            Self::Clone(request) => {
+                Some(Box::pin(release::create_clone(&session, &request)).await?)
+            }
             Self::Drill(namespace, schedule) => {
                 let mut settings = drill::settings(&session, &namespace).await?;
                 settings.schedule = schedule.or(settings.schedule);

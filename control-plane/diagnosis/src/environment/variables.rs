@@ -73,15 +73,8 @@ impl Variable {
     }
 
     pub(crate) fn is_credential(&self) -> bool {
-        names_a_credential(&self.name)
+        crate::credentials::names_a_credential(&self.name)
     }
-}
-
-/// Whether a variable's name suggests that its value is a password or the like.
-#[must_use]
-pub fn names_a_credential(name: &str) -> bool {
-    let name = name.to_uppercase();
-    ["PASS", "PWD", "TOKEN", "SECRET", "KEY", "AUTH"].iter().any(|word| name.contains(word))
 }
 
 impl Environment {

@@ -227,6 +227,15 @@ impl Container<'_> {
         }
     }
 
+    /// What its last failed probe or hook has printed, for a user who may read its log.
+    fn failed_command(&self) -> Option<&str> {
+        if !self.pod.rules.viewer.may("get", self.pod.object.key(), "log") {
+            return None;
+        }
+        let output = self.environment().started_with.as_ref()?.failed_command.as_str();
+        (!output.is_empty()).then_some(output)
+    }
+
     fn running_since(&self) -> Option<Millis> {
         self.status.state().running().started_at()
     }
@@ -315,7 +324,7 @@ impl Container<'_> {
         {
             self.pod.rules.note_repeated_error(self.pod.source, error);
         }
-        let found = [self.limited(), self.stale(), cause.or_else(|| self.broken_address())];
+        let found = [self.limited(), self.stale(), cause.or_else(|| self.broken_address_in_use())];
         found.into_iter().flatten().collect()
     }
 }

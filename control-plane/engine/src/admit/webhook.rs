@@ -11,6 +11,7 @@ use skiff_api::{Key, Kind, LabelSelector, Labels, Object, Resource, Subresource,
 use skiff_objects::AnyObject as _;
 
 use crate::State;
+use crate::policy::backup::clones::CLONE_OF;
 
 pub(super) use verdict::Malformed;
 pub use verdict::Verdict;
@@ -118,9 +119,7 @@ impl Attempt<'_> {
             Kind::Namespace => {
                 objects.clone().take(1).all(|own| for_namespaces.matches(&labels(own)))
             }
-            _ => state
-                .get(&Key::cluster(Kind::Namespace, self.namespace))
-                .is_none_or(|namespace| for_namespaces.matches(&namespace.meta().labels)),
+            _ => binds(state, for_namespaces, self.namespace),
         };
         in_namespace && objects.any(|object| for_objects.matches(&labels(object)))
     }
@@ -172,4 +171,17 @@ impl Attempt<'_> {
         }
         object
     }
+}
+
+/// How many clones of clones are followed. The labels could also form a circle.
+const ORIGINALS_MAX: usize = 8;
+
+/// Whether a selector matches a namespace, or the original of that clone, whose data and keys it has.
+fn binds(state: &State, selector: &LabelSelector, namespace: &str) -> bool {
+    let find = |name: &str| state.get(&Key::cluster(Kind::Namespace, name));
+    let Some(own) = find(namespace) else {
+        return true;
+    };
+    let chain = std::iter::successors(Some(own), |clone| find(clone.meta().labels.get(CLONE_OF)?));
+    chain.take(ORIGINALS_MAX).any(|namespace| selector.matches(&namespace.meta().labels))
 }

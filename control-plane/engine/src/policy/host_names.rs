@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use skiff_api::gateway::host_names::{Owners, names};
-use skiff_api::gateway::{OLD_CLASS, elsewhere};
+use skiff_api::gateway::{class_of, elsewhere};
 use skiff_api::k8s_openapi::api::networking::v1::Ingress;
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use skiff_api::{Kind, Object, Status};
@@ -46,13 +46,7 @@ pub(crate) fn served<'a>(
     let classes = ingress_class::read(&listed);
     let parse = |ingress: &Object| serde_json::from_slice::<Ingress>(ingress.body()).ok();
     let typed = ingresses.into_iter().filter_map(parse);
-    typed.filter(|ingress| elsewhere(class(ingress), &classes).is_none()).collect()
-}
-
-fn class(ingress: &Ingress) -> Option<&str> {
-    let field = ingress.spec.as_ref()?.ingress_class_name.as_ref();
-    let annotated = || ingress.metadata.annotations.as_ref()?.get(OLD_CLASS);
-    field.or_else(annotated).map(String::as_str)
+    typed.filter(|ingress| elsewhere(class_of(ingress), &classes).is_none()).collect()
 }
 
 fn served_names(state: &State, ingress: Option<&Object>) -> BTreeSet<String> {

@@ -1,7 +1,7 @@
 //! Reads IngressClasses to find which controller handles an Ingress, and assigns the default class to new Ingresses.
 
 use serde_json::Value;
-use skiff_api::gateway::{Class, DEFAULT_CLASS, OLD_CLASS, default_class};
+use skiff_api::gateway::{Class, DEFAULT_CLASS, default_class, named_class};
 use skiff_api::{Kind, Object};
 use skiff_objects::{Ingress, IngressClass};
 
@@ -27,10 +27,11 @@ fn class(value: &IngressClass) -> Class<'_> {
     }
 }
 
-/// An Ingress's class: `spec.ingressClassName`, or else the legacy annotation.
+/// The class that an Ingress names.
 pub fn named(ingress: &Ingress) -> Option<&str> {
+    let meta = ingress.metadata();
     let field = ingress.spec().ingress_class_name_opt();
-    field.or_else(|| ingress.metadata().annotations().get(OLD_CLASS))
+    named_class(field, |key| meta.labels().get(key), |key| meta.annotations().get(key))
 }
 
 /// Assigns the default class, if there is one, to a new Ingress without a class. Equivalent to Kubernetes'
@@ -48,6 +49,7 @@ pub(crate) fn assign_default(state: &State, ingress: &mut Ingress) {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use skiff_api::gateway::OLD_CLASS;
 
     use super::*;
     use crate::controllers::world::World;

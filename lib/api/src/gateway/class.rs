@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use k8s_openapi::api::networking::v1::Ingress;
+
 /// The `spec.controller` of an IngressClass that selects Skiff's gateways.
 pub const CONTROLLER: &str = "skiff.io/gateway";
 
@@ -60,6 +62,29 @@ impl fmt::Display for Elsewhere<'_> {
         }
         write!(f, "; Skiff serves Ingresses with spec.ingressClassName {CLASS:?}")
     }
+}
+
+/// The class that an Ingress names: in `field`, or else in the legacy annotation. One that an earlier version has written
+/// for a project names none, and is Skiff's whatever classes exist. `label` and `annotation` look up its metadata.
+pub fn named_class<'a>(
+    field: Option<&'a str>,
+    label: impl Fn(&str) -> Option<&'a str>,
+    annotation: impl Fn(&str) -> Option<&'a str>,
+) -> Option<&'a str> {
+    field
+        .or_else(|| annotation(OLD_CLASS))
+        .or_else(|| label("compose.skiff.io/project").map(|_| CLASS))
+}
+
+/// The class that a typed Ingress names, as by [`named_class`].
+#[must_use]
+pub fn class_of(ingress: &Ingress) -> Option<&str> {
+    let meta = &ingress.metadata;
+    named_class(
+        ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_deref()),
+        |key| meta.labels.as_ref()?.get(key).map(String::as_str),
+        |key| meta.annotations.as_ref()?.get(key).map(String::as_str),
+    )
 }
 
 /// Returns why Skiff does not serve an Ingress, or `None` if Skiff serves it. `named` is the Ingress's

@@ -6,8 +6,10 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
 /// The annotations that name the Secret: Skiff's own and that of ingress-nginx.
-const SECRET_ANNOTATIONS: [&str; 2] =
-    ["gateway.skiff.io/auth-secret", "nginx.ingress.kubernetes.io/auth-secret"];
+const SECRET_ANNOTATIONS: [&str; 2] = [LOGIN_SECRET, "nginx.ingress.kubernetes.io/auth-secret"];
+
+/// Skiff's own annotation for the Secret.
+pub const LOGIN_SECRET: &str = "gateway.skiff.io/auth-secret";
 
 /// The key of the Secret that holds the `htpasswd` file.
 pub const PASSWORDS: &str = "auth";

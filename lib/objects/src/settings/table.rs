@@ -1,7 +1,7 @@
 //! The table of settings. A pod's setting also applies to the template in any workload.
 #![expect(missing_docs, reason = "each row has its effect")]
 
-use skiff_api::{Kind, address, exclusive, fence, routing, usage, volume};
+use skiff_api::{Kind, address, exclusive, fence, isolation, routing, usage, volume};
 
 use super::form::{Either, Flag, Form, Interval, Lifetime, Span, Text, Time};
 use super::{AnySetting, Setting};
@@ -68,6 +68,8 @@ table! {
         "When Skiff [renews the certificate](gateway.md#renewal). A past time renews it now");
     NETWORK_CLOSED: Flag = protection(routing::CLOSED, &[Kind::ConfigMap], Flag, "false",
         "On `skiff-network`: [neighbours cannot reach pods](networking.md#who-reaches-pods)");
+    FALLBACK: Flag = row(isolation::FALLBACK, &[Kind::NetworkPolicy], Flag, "false",
+        "The policy [yields to others](networking.md#fallback-policies), like those of a Compose project");
     BACKUP: Flag = row("skiff.io/backup", &[Kind::PersistentVolumeClaim, Kind::Pod, Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::Job, Kind::CronJob], Flag, "true",
         "Whether schedules [save a claim's data](backup.md#contents), and report a workload's host paths as unsaved");
     BACKUP_MAX_PAUSE: Span = row(volume::MAX_PAUSE, &[Kind::PersistentVolumeClaim], Span("0", "1h"), "10s",

@@ -17,7 +17,7 @@ pub use self::warnings::warnings;
 use super::annotations::{self, ParsedAnnotations};
 use super::{
     Backend, Canary, IngressRef, IngressWarning, PathKind, Pattern, PortRef, Route, Settings,
-    Table, class, is_ours, normalize,
+    Table, is_ours, normalize,
 };
 
 /// The path of the rules that cert-manager adds to an Ingress for its HTTP-01 challenges.
@@ -75,7 +75,7 @@ impl<'a> Parsed<'a> {
             spec: ingress.spec.as_ref()?,
             read: annotations::read(ingress, &owner, &services(ingress)),
             owner,
-            is_nginx: class::named(ingress) == Some("nginx"),
+            is_nginx: skiff_api::gateway::class_of(ingress) == Some("nginx"),
         })
     }
 

@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use skiff_api::gateway::host_names::Owners;
-use skiff_api::gateway::{self, Class, DEFAULT_CLASS, OLD_CLASS};
+use skiff_api::gateway::{self, Class, DEFAULT_CLASS, class_of};
 
 /// Whether Skiff's gateways serve an Ingress.
 #[must_use]
@@ -30,14 +30,7 @@ pub fn elsewhere(ingress: &Ingress, classes: &[IngressClass]) -> Option<String> 
     let created: Vec<String> = classes.iter().map(created).collect();
     let classes: Vec<Class<'_>> =
         classes.iter().zip(&created).map(|(class, created)| read(class, created)).collect();
-    gateway::elsewhere(named(ingress), &classes).map(|why| why.to_string())
-}
-
-/// The class that an Ingress names: in its spec, or else in the legacy annotation.
-pub(super) fn named(ingress: &Ingress) -> Option<&str> {
-    let field = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref());
-    let annotated = || ingress.metadata.annotations.as_ref()?.get(OLD_CLASS);
-    field.or_else(annotated).map(String::as_str)
+    gateway::elsewhere(class_of(ingress), &classes).map(|why| why.to_string())
 }
 
 fn created(class: &IngressClass) -> String {

@@ -35,7 +35,7 @@ pub(crate) enum BodyError {
 pub(crate) struct Progress {
     used: AtomicBool,
     complete: AtomicBool,
-    too_large: AtomicBool,
+    bytes_max: Option<u64>,
     broke: AtomicBool,
     /// The gateway is waiting for the client to send more of the body.
     awaiting_client: AtomicBool,
@@ -53,8 +53,9 @@ impl Progress {
         self.complete.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn is_too_large(&self) -> bool {
-        self.too_large.load(Ordering::Relaxed)
+    /// The size limit, if the body has exceeded it.
+    pub(crate) fn exceeded_limit(&self) -> Option<u64> {
+        self.bytes_max.filter(|most| self.bytes.load(Ordering::Relaxed) > *most)
     }
 
     /// Whether the client failed to send the whole body.
@@ -82,7 +83,6 @@ pub(crate) struct Payload(Option<Box<Stream>>);
 
 struct Stream {
     body: Incoming,
-    left: Option<u64>,
     idle_timer: IdleTimer,
     progress: Arc<Progress>,
 }
@@ -99,9 +99,8 @@ impl Payload {
         }
         Self(Some(Box::new(Stream {
             body,
-            left: bytes_max,
             idle_timer: IdleTimer::new(idle_timeout),
-            progress: Arc::default(),
+            progress: Arc::new(Progress { bytes_max, ..Progress::default() }),
         })))
     }
 
@@ -143,12 +142,8 @@ impl Stream {
         let length = frame.data_ref().map_or(0, |data| data.remaining());
         let length = u64::try_from(length).unwrap_or(u64::MAX);
         self.progress.bytes.fetch_add(length, Ordering::Relaxed);
-        if let Some(left) = &mut self.left {
-            let Some(less) = left.checked_sub(length) else {
-                self.progress.too_large.store(true, Ordering::Relaxed);
-                return Err(BodyError::TooLarge);
-            };
-            *left = less;
+        if self.progress.exceeded_limit().is_some() {
+            return Err(BodyError::TooLarge);
         }
         Ok(frame)
     }

@@ -165,7 +165,7 @@ fn route(
     if let (Some(most), Some(length)) = (bytes_max, content_length(&head.headers))
         && length > most
     {
-        return Err(LocalResponse::TooLarge);
+        return Err(LocalResponse::TooLarge(most));
     }
     record.version(version);
     let Some(upstream) = upstream else {

@@ -1,6 +1,7 @@
 //! Tests of the request statistics that the gateway collects and reports for an automatically evaluated canary.
 
 use serde_json::json;
+use skiff_api::observation::{Limit, RouteFault};
 
 use crate::rig::{Rig, SOON, Upstream, full, get, get_request, ingress};
 
@@ -33,10 +34,11 @@ async fn both_versions_are_counted_and_what_came_to_neither_is_not() {
     let told = rig.reports.wait_for(|sent| {
         let canary = sent.report.canaries.first();
         canary.is_some_and(|of| of.stable.requests() + of.canary.requests() == 8)
+            && sent.failures.len() == 2
     });
     let sent = tokio::time::timeout(SOON, told).await.unwrap().unwrap().clone();
-    assert_eq!(sent.failures.len(), 1);
     assert_eq!(sent.failures[0].service, "new");
+    assert_eq!(sent.failures[1].last, RouteFault::Refused(Limit::Body));
     let body = serde_json::to_vec(&*sent).unwrap();
     let report: skiff_api::gateway::Report = serde_json::from_slice(&body).unwrap();
     assert_eq!(report.gateway.name, "here");

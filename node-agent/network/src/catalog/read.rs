@@ -135,6 +135,9 @@ fn service(wire: WireService) -> Option<Service> {
         external_ips,
         has_other_proxy: labels.is_some_and(|labels| labels.contains_key(PROXY_NAME)),
         aliases: skiff_node_contract::alias::read(&wire.metadata),
+        networks: skiff_api::isolation::shared_networks(
+            labels.into_iter().flat_map(|all| all.keys()),
+        ),
         replica_addresses: annotation(&wire.metadata, replicas::ADDRESSES)
             .map(replicas::addresses)
             .unwrap_or_default(),

@@ -8,6 +8,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, PTR, SRV, TXT};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 
+use super::clients::Client;
 use super::labels::{self, ParsedName};
 use super::records::{Entry, Port, Records, ResolvesTo};
 use super::zone::{Zone, address_data, address_record};
@@ -48,14 +49,14 @@ pub enum Decision {
     Forward,
 }
 
-/// Answers a query or decides to forward it. `namespace` gives that of a client that gets short names. `rotation` rotates
+/// Answers a query or decides to forward it. `client` describes a client that gets short names. `rotation` rotates
 /// the order of the records, for round-robin.
 #[must_use]
 pub fn answer(
     records: &Records,
     settings: &Settings,
     query: &Query,
-    namespace: impl FnOnce() -> Option<String>,
+    client: impl FnOnce() -> Option<Client>,
     rotation: usize,
 ) -> Decision {
     let mut parsed = labels::read(query.name(), settings);
@@ -63,7 +64,7 @@ pub fn answer(
         if has_search_domain(records, settings, query.name()) {
             return Decision::Answer(Answer::code(ResponseCode::NXDomain));
         }
-        match namespace().and_then(|namespace| short_name(records, namespace, query.name())) {
+        match client().and_then(|client| short_name(records, client, query.name())) {
             Some(short) => parsed = short,
             None => return Decision::Forward,
         }
@@ -80,13 +81,16 @@ pub fn answer(
     lookup.decide(parsed)
 }
 
-/// What a name without the cluster's domain means in a namespace, if a service there has it.
-fn short_name(records: &Records, namespace: String, name: &Name) -> Option<ParsedName> {
+/// What a name without the cluster's domain means to a client, if a service of its namespace or its networks has it.
+fn short_name(records: &Records, client: Client, name: &Name) -> Option<ParsedName> {
+    let Client { namespace, networks } = client;
     let name = name.to_lowercase().to_ascii();
     let name = name.trim_end_matches('.');
-    let is_known =
-        records.service(&namespace, name).is_some() || !records.alias(&namespace, name).is_empty();
-    is_known.then(|| ParsedName::Service(namespace, name.to_owned()))
+    if records.service(&namespace, name).is_some() || !records.alias(&namespace, name).is_empty() {
+        return Some(ParsedName::Service(namespace, name.to_owned()));
+    }
+    let addresses = records.on_networks(&networks, name);
+    (!addresses.is_empty()).then_some(ParsedName::Shared(addresses))
 }
 
 /// Whether a name is a service's full name, to which a client has appended a search domain of its host. Clients try that
@@ -142,6 +146,7 @@ impl Lookup<'_> {
             ParsedName::NameServer => self.addresses([self.settings.address]),
             ParsedName::EmptyNonTerminal => self.no_data(),
             ParsedName::Pod(address) => self.addresses([address]),
+            ParsedName::Shared(addresses) => self.addresses(addresses),
             ParsedName::Nonexistent => self.nx_domain(),
             // Most of these are external names with a search domain appended, which must resolve without a snapshot too.
             ParsedName::Alias(namespace, alias) => self.by_alias(&namespace, &alias),

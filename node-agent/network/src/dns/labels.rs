@@ -27,6 +27,8 @@ pub(super) enum ParsedName {
     Port { namespace: String, service: String, protocol: String, port: String },
     /// A name in a namespace that can only be a service's alias: namespace and alias.
     Alias(String, String),
+    /// A short name that services of other projects have on a network of the client, with their addresses.
+    Shared(Vec<IpAddr>),
     /// A pod's name, which encodes its address: `10-42-0-5.NAMESPACE.pod`.
     Pod(IpAddr),
     /// A name in the cluster domain that can never exist.

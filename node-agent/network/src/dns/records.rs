@@ -24,6 +24,9 @@ pub struct Entry {
     /// The service's additional names in its namespace.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
+    /// The networks of several Compose projects on which its names resolve too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<String>,
     /// The addresses of replicas that the service no longer has. They still lead to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub surplus: Vec<IpAddr>,
@@ -137,6 +140,7 @@ impl Entry {
             name: Arc::clone(&key.name),
             leads,
             aliases: service.aliases.clone(),
+            networks: service.networks.clone(),
             surplus: surplus.iter().copied().map(IpAddr::V4).collect(),
             groups: groups.filter(|group| !group.endpoints.is_empty()).collect(),
         })
@@ -186,6 +190,11 @@ impl Entry {
                 .filter(|endpoint| endpoint.pod.as_deref() == Some(name));
             return named.map(|endpoint| endpoint.ip).collect();
         }
+        self.resolved()
+    }
+
+    /// The addresses for the service's own name.
+    fn resolved(&self) -> Vec<IpAddr> {
         match &self.leads {
             ResolvesTo::Addresses { ips, .. } => ips.clone(),
             ResolvesTo::Endpoints => self.usable_addresses(),
@@ -215,6 +224,8 @@ pub struct Records {
     by_address: HashMap<IpAddr, BTreeSet<Key>>,
     /// The names of the services that have an alias, by namespace and alias.
     by_alias: HashMap<Key, BTreeSet<Arc<str>>>,
+    /// The services that are on a shared network.
+    shared: BTreeSet<Key>,
     /// Whether a full snapshot has been received. Until then, an unknown name must not get NXDOMAIN.
     pub complete: bool,
 }
@@ -245,6 +256,9 @@ impl Records {
             let names = self.by_alias.entry((Arc::clone(&key.0), Arc::clone(alias)));
             names.or_default().insert(Arc::clone(&key.1));
         }
+        if !entry.networks.is_empty() {
+            self.shared.insert(key.clone());
+        }
         let services = self.namespaces.entry(key.0).or_default();
         services.insert(key.1, Arc::new(entry));
     }
@@ -261,6 +275,7 @@ impl Records {
         let Some(entry) = removed else {
             return;
         };
+        self.shared.remove(&(Arc::clone(&entry.namespace), Arc::clone(&entry.name)));
         for alias in entry.further_names() {
             let key = (Arc::clone(&entry.namespace), Arc::clone(alias));
             if let Some(names) = self.by_alias.get_mut(&key) {
@@ -291,6 +306,25 @@ impl Records {
         let names = self.by_alias.get(&(namespace.into(), alias.into()));
         let entries = names.into_iter().flatten().filter_map(|name| self.service(namespace, name));
         entries.flat_map(|entry| entry.resolve(alias)).collect()
+    }
+
+    /// The addresses of the services that have this name on one of these shared networks. A name with dots must end in
+    /// the network's, so that no project can take an outside host's name from another.
+    pub(super) fn on_networks(&self, networks: &[String], name: &str) -> Vec<IpAddr> {
+        let mut addresses = Vec::new();
+        for network in networks {
+            if name.rsplit_once('.').is_some_and(|(_, last)| last != network) {
+                continue;
+            }
+            let all =
+                self.shared.iter().filter_map(|(namespace, own)| self.service(namespace, own));
+            for entry in all.filter(|entry| entry.networks.contains(network)) {
+                if *entry.name == *name || entry.aliases.iter().any(|alias| **alias == *name) {
+                    addresses.extend(entry.resolved());
+                }
+            }
+        }
+        addresses
     }
 
     /// Whether a namespace has any services.

@@ -87,8 +87,8 @@ impl Resolver {
         let rotation = usize::from(rand::random::<u16>());
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
-            let namespace = || self.clients.namespace(from);
-            answer(&records, &self.settings, &request.query, namespace, rotation)
+            let client = || self.clients.get(from);
+            answer(&records, &self.settings, &request.query, client, rotation)
         };
         match decision {
             Decision::Answer(mut answer) => {

@@ -13,7 +13,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use skiff_api::{LabelSelector, Labels};
+use skiff_api::{LabelSelector, Labels, isolation};
 
 use crate::catalog::{Cidr, Protocol, ServiceKey};
 
@@ -63,6 +63,29 @@ impl Policies {
             .filter(|(_, policy)| policy.selects.matches(labels))
             .map(|(key, policy)| (key, &**policy))
     }
+
+    /// The policies that are in force for a pod in one direction, each with its rules.
+    fn in_force<'a>(
+        &'a self,
+        namespace: &'a str,
+        labels: &'a Labels,
+        direction: Direction,
+    ) -> Vec<(&'a ServiceKey, &'a [Rule])> {
+        let mut found: Vec<_> = self.selecting(namespace, labels).collect();
+        found.retain(|(_, policy)| policy.rules(direction).is_some());
+        isolation::keep_in_force(&mut found, |(_, policy)| policy.is_fallback);
+        found
+            .into_iter()
+            .filter_map(|(key, policy)| Some((key, policy.rules(direction)?)))
+            .collect()
+    }
+}
+
+/// The direction of traffic, relative to the restricted pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    In,
+    Out,
 }
 
 /// A parsed NetworkPolicy.
@@ -74,6 +97,17 @@ struct Policy {
     ingress: Option<Vec<Rule>>,
     /// The egress rules. `None` if the policy does not restrict egress.
     egress: Option<Vec<Rule>>,
+    /// Whether it yields to other policies.
+    is_fallback: bool,
+}
+
+impl Policy {
+    fn rules(&self, direction: Direction) -> Option<&[Rule]> {
+        match direction {
+            Direction::In => self.ingress.as_deref(),
+            Direction::Out => self.egress.as_deref(),
+        }
+    }
 }
 
 /// Allows traffic with these peers on these ports.
@@ -91,6 +125,8 @@ enum Peer {
     Pods { namespaces: Option<LabelSelector>, pods: LabelSelector },
     /// An `ipBlock`: a range with exceptions.
     Block { range: Cidr, except: Vec<Cidr> },
+    /// The cluster's nodes, and so their gateways.
+    Nodes,
 }
 
 /// Some ports of one protocol.

@@ -159,7 +159,12 @@ impl SyncLoop {
         self.pending.delete_stale(&self.syncer.node).await;
         let revision = catalog.revision;
         self.held = Some(AppliedTable { table, catalog, policies: Arc::clone(&policies) });
-        self.syncer.enforced.send_replace(Some(policies));
+        let enforced = if self.is_bypassed() {
+            Arc::new(policies.without_restricted_pods())
+        } else {
+            policies
+        };
+        self.syncer.enforced.send_replace(Some(enforced));
         self.syncer
             .applied
             .send_if_modified(|applied| std::mem::replace(applied, revision) != revision);

@@ -74,7 +74,7 @@ impl Table {
 
     /// Updates what is accepted from a node.
     pub fn put_node(&mut self, catalog: &Catalog, name: &Arc<str>) {
-        let node = if self.node.edge.is_some() { catalog.node(name) } else { None };
+        let node = catalog.node(name);
         self.put(
             Owner::Node(Arc::clone(name)),
             node.map(|node| edge::pieces(node)).unwrap_or_default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use skiff_api::fault::{Fault, ProbeFault, StartFault};
 use skiff_util::Chain;
 
-use super::{HandlerError, HandlerSuccess, HandlerTarget, RESPONSE_BYTES_MAX};
+use super::{HandlerError, HandlerSuccess, HandlerTarget};
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
 /// Extra time that the runtime gets beyond the command's timeout, which it enforces itself. If it has not responded by
@@ -25,17 +25,14 @@ pub(super) async fn run(
     let outcome = outcome.map_err(late)?;
     match outcome.map_err(|error| classify_error(&error))? {
         ExecOutcome::Exited { code: 0, .. } => Ok(HandlerSuccess::Good),
-        ExecOutcome::Exited { code, output } => {
-            let shown = output.get(..RESPONSE_BYTES_MAX).unwrap_or(&output);
-            let message = String::from_utf8_lossy(shown).trim().to_owned();
-            Err(HandlerError::Failed(
-                ProbeFault::Exit(code),
-                if message.is_empty() { format!("command exited with {code}") } else { message },
-            ))
-        }
+        // The command and its output may have a password, and more users read Events than logs.
+        ExecOutcome::Exited { code, .. } => Err(HandlerError::Failed(
+            ProbeFault::Exit(code),
+            format!("command exited with {code}; `skiff why` shows its output"),
+        )),
         ExecOutcome::TimedOut => Err(HandlerError::Failed(
             ProbeFault::Timeout,
-            format!("command {:?} timed out after {}s", command.join(" "), limit.as_secs()),
+            format!("command timed out after {}s", limit.as_secs()),
         )),
     }
 }

@@ -87,8 +87,7 @@ impl Get {
             return Ok(HandlerSuccess::Good);
         }
         if status.is_redirection() {
-            let body = String::from_utf8_lossy(response.body());
-            let message = format!("Probe terminated redirects, Response body: {body}");
+            let message = format!("Probe terminated redirects, at {status}");
             return Ok(HandlerSuccess::Warning(message));
         }
         let code = status.as_u16();

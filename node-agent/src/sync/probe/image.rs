@@ -1,16 +1,47 @@
-//! Runs an image's `HEALTHCHECK` as the readiness probe of a Compose service.
+//! Completes the readiness probe of a Compose service: with its image's `HEALTHCHECK`, or with its hidden words.
 
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::{ExecAction, Probe};
-use skiff_node_contract::compose::{HealthTiming, ImageHealth, NO_HEALTH_CHECK, Options};
+use skiff_node_contract::compose::{
+    HEALTH_CHECK, HealthTiming, ImageHealth, NO_HEALTH_CHECK, Options,
+};
 
 use super::Prober;
 
 /// The delay before an image is inspected again after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// The variable that a word of a health check stands for.
+fn hidden_in(word: &str) -> Option<&str> {
+    let name = word.strip_prefix("$(")?.strip_suffix(')')?;
+    name.starts_with(HEALTH_CHECK).then_some(name)
+}
+
 impl Prober {
+    /// Fills in the words of the health check that have a password, from the container's variables.
+    pub(super) async fn reveal_words(&mut self) {
+        let probe = self.container.readiness_probe.as_mut();
+        let Some(words) = probe.and_then(|probe| probe.exec.as_mut()?.command.as_mut()) else {
+            return;
+        };
+        if words.iter().all(|word| hidden_in(word).is_none()) {
+            return;
+        }
+        let variables = loop {
+            match self.target.runtime.facts(&self.target.id).await {
+                Ok(facts) => break facts.unwrap_or_default().env,
+                Err(error) => tracing::debug!(%error, "cannot read a container's variables"),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        };
+        for word in words {
+            if let Some(value) = hidden_in(word).and_then(|name| variables.get(name)) {
+                value.clone_into(word);
+            }
+        }
+    }
+
     /// Applies the pod's Compose settings to the probes. Returns whether the container may become ready.
     pub(super) async fn apply_compose_options(&mut self) -> bool {
         let options = Options::of_container(&self.pod.wire, &self.container.name);

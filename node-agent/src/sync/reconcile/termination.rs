@@ -61,7 +61,7 @@ impl TerminationCache {
             .collect();
         let read = join_all(new.iter().map(|container| read(tools, container))).await;
         for (container, output) in new.iter().zip(read) {
-            record_back_off(tools, desired, observed_pods, (container, &output), now);
+            record_back_off(tools, desired, observed_pods, container, now);
             self.0.insert(container.id.clone(), output);
         }
     }
@@ -98,12 +98,12 @@ async fn tail(runtime: &dyn Runtime, id: &ContainerId) -> String {
     String::from_utf8_lossy(bytes.get(start..).unwrap_or_default()).trim_end().to_owned()
 }
 
-/// Records a `BackOff` Event, with the container's last output line, if the crash leads to a back-off.
+/// Records a `BackOff` Event if the crash leads to a back-off. It quotes no output, which not all its readers may see.
 fn record_back_off(
     tools: &PodServices,
     desired: &Desired,
     observed_pods: &ObservedPods,
-    (container, output): (&ObservedContainer, &TerminationMessage),
+    container: &ObservedContainer,
     now: Millis,
 ) {
     let id = &container.container;
@@ -122,10 +122,8 @@ fn record_back_off(
     if !is_latest || due <= now || !awaits_restart(pod, observed, part, container) {
         return;
     }
-    let mut lines = output.message.lines().chain(output.log.lines());
-    let last = lines.next_back().map(|line| format!(": {line}")).unwrap_or_default();
     let message = format!(
-        "Back-off restarting failed container {} in pod {}_{}({}), exit code {code}{last}",
+        "Back-off restarting failed container {} in pod {}_{}({}), exit code {code}",
         id.name, id.pod.name, id.pod.namespace, id.pod.uid
     );
     tools.events.container((pod, &id.name), EventType::Warning, "BackOff", message);

@@ -68,7 +68,8 @@ async fn a_crash_loop_backs_off_and_is_reported() {
             && container["lastState"]["terminated"]["message"] == "no database"
     })
     .await;
-    rig.until_event("BackOff", "no database").await;
+    rig.until_event("BackOff", "exit code").await;
+    assert!(!rig.has_words("no database"));
     // The third start comes 10 seconds after the second exit, and the fourth 20 seconds later.
     rig.after(Duration::from_secs(25)).await;
     assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 3);
@@ -302,7 +303,8 @@ async fn a_failing_liveness_probe_restarts_its_container() {
     rig.sim.set_exec_outcome("a", failed);
     let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 2});
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1", "livenessProbe": probe}])));
-    rig.until_event("Unhealthy", "Liveness probe failed: sick").await;
+    rig.until_event("Unhealthy", "Liveness probe failed: command exited with 1").await;
+    assert!(!rig.has_words("sick"));
     rig.until_event("Killing", "Container a failed liveness probe, will be restarted").await;
     rig.until_status("web", "Running", |status| {
         status["containerStatuses"][0]["restartCount"] == 1

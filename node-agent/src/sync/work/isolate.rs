@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use super::{ActionError, PodWorker};
+use crate::network::isolation::Unenforced;
 use crate::pod::DesiredPod;
+use crate::pod::transient::FailureKind;
 use crate::runtime::ContainerState;
 
 impl PodWorker {
@@ -27,34 +29,22 @@ impl PodWorker {
         Ok(())
     }
 
-    /// Waits, with a timeout, until the pod's network policies are enforced. Skipped once a container has started in
-    /// the sandbox.
+    /// Fails unless the pod's network policies are enforced soon. Skipped once a container has started in the sandbox.
     pub(super) async fn isolate(&mut self, pod: &DesiredPod) -> Result<(), ActionError> {
         if pod.host_network() || self.isolated || self.has_begun() {
             return Ok(());
         }
-        let late = match self.tools.isolation.known(pod).await {
-            Ok(false) => None,
-            Ok(true) => self.enforced(pod).await?,
-            Err(why) => Some(why),
-        };
-        self.isolated = true;
-        let Some(why) = late else { return Ok(()) };
-        tracing::warn!(pod = %self.pod, why, "starting a pod before its network policies are in effect");
-        let message = format!("the pod started before its network policies are in effect: {why}");
-        let events = &self.tools.events;
-        events.warn(&self.pod, "NetworkPolicyNotReady", message);
-        Ok(())
-    }
-
-    /// Waits until the pod's network policy rules are installed. Returns the reason if the wait timed out.
-    async fn enforced(&self, pod: &DesiredPod) -> Result<Option<String>, ActionError> {
-        let Some(IpAddr::V4(address)) = self.pod_ip(pod).await? else {
-            return Err(ActionError::Retry("the pod has no IP address yet".into()));
-        };
         let isolation = &self.tools.isolation;
-        isolation.register(pod, address);
-        Ok(isolation.enforced(pod, address).await.err())
+        let late = |why: Unenforced| ActionError::failed(FailureKind::Network, why.to_string());
+        if isolation.known(pod).await.map_err(late)? {
+            let Some(IpAddr::V4(address)) = self.pod_ip(pod).await? else {
+                return Err(ActionError::Retry("the pod has no IP address yet".into()));
+            };
+            isolation.register(pod, address);
+            isolation.enforced(pod, address).await.map_err(late)?;
+        }
+        self.isolated = true;
+        Ok(())
     }
 
     /// Whether a container was started in the pod's sandbox.

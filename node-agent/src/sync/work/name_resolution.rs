@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::k8s_openapi::api::core::v1::Container;
-use skiff_network::dns::clients::Clients;
+use skiff_network::dns::clients::{Client, Clients};
 use skiff_network::dns::resolv_conf::ResolvConf;
 use skiff_node_contract::compose::is_service;
 use skiff_util::Chain;
@@ -108,9 +108,12 @@ impl PodServices {
         let (machine, clients) = (self.names.hosts.clone(), self.names.clients.clone());
         let more = hosts::of_compose(&pod, address, self.node.host_ip);
         on_disk(move || {
-            let namespace = is_service(&pod.wire).then_some(&*pod.pod.namespace);
+            let labels = pod.wire.metadata.labels.iter().flat_map(|all| all.keys());
+            let networks = skiff_api::isolation::shared_networks(labels);
+            let client = is_service(&pod.wire)
+                .then(|| Client { namespace: pod.pod.namespace.to_string(), networks });
             if let (Some(_), Some(address)) = (&own, address)
-                && let Err(error) = clients.set(address, namespace)
+                && let Err(error) = clients.set(address, client.as_ref())
             {
                 tracing::warn!(%error, pod = %pod.pod, "cannot record a pod's namespace for the DNS server");
             }

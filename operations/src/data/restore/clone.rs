@@ -17,6 +17,7 @@ use super::{Options, Report, Scope, policy};
 use crate::Error;
 use crate::data::{DataFailure, Invalid, Repository, Session};
 use crate::objects::delete;
+use crate::objects::guards::Guards;
 
 /// How long the clone of the previous drill or rehearsal may take to disappear.
 const DELETION_MAX: Duration = Duration::from_secs(600);
@@ -47,6 +48,10 @@ pub struct Request {
     pub ttl: Duration,
     /// Whether its pods may connect to everything except the original's.
     pub allow_egress: bool,
+    /// Whether its host names can be guessed.
+    pub is_published: bool,
+    /// What protects the original today, if the clone is of a backup.
+    pub guards: Vec<Guards>,
 }
 
 impl Request {
@@ -96,10 +101,14 @@ impl Request {
         self.check(session).await?;
         let network = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
         let network: ConfigMap = client.get_opt(&network).await?.unwrap_or_default();
-        let confinement =
-            Confinement { args: self, purpose, pod_range: Settings::of(network.data()).pods };
+        let confinement = Confinement::new(self, purpose, Settings::of(network.data()).pods);
         let scope = Scope::Namespace { from: self.original.clone(), to: self.new.clone() };
-        let options = Options { at: self.at, takes_newest: true, ..Options::default() };
+        let options = Options {
+            at: self.at,
+            guards: self.guards.clone(),
+            takes_newest: true,
+            ..Options::default()
+        };
         let repository = if self.at.is_some() || purpose == Purpose::Drill {
             Some(Repository::of(session, self.schedule.as_deref(), None).await?)
         } else {

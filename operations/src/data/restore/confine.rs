@@ -4,18 +4,22 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use skiff_api::isolation::INTERNAL;
 use skiff_api::json;
 use skiff_api::{Key, Kind, volume::inventory::RETENTION};
-use skiff_engine::policy::backup::clones::{CLONE_OF, CloneHosts, DRILL_OF, TTL};
+use skiff_engine::policy::backup::clones::{
+    CLONE_OF, CloneHosts, DRILL_OF, HOST_LABEL, LOGIN, TTL,
+};
 use skiff_engine::policy::network::{Range, Settings};
 use skiff_engine::policy::replicated::CONVERTED;
 use skiff_objects::{
-    AnyObject as _, Ingress, NetworkPolicy, PersistentVolumeClaim, Pod, Service, Workload,
+    AnyObject as _, Ingress, NetworkPolicy, PersistentVolumeClaim, Pod, Secret, Service, Workload,
 };
 
 use super::clone::{Purpose, Request};
 use super::rewrite::{self, remove};
-use super::{isolate, plan};
+use super::{Report, isolate, plan};
+use crate::objects::{guards, logins};
 
 /// The name of the PriorityClass of all clones, and of the NetworkPolicy in each.
 const NAME: &str = skiff_node_contract::compose::CLONE_CLASS;
@@ -28,7 +32,11 @@ const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 pub(super) struct Confinement<'a> {
     pub args: &'a Request,
     pub purpose: Purpose,
-    pub pod_range: Range,
+    pod_range: Range,
+    /// The first label of its host names.
+    label: String,
+    /// The `USER:PASSWORD` of its protected sites.
+    login: String,
 }
 
 /// Sets a field, and creates the maps on the way. Leaves a malformed object to the server's validation.
@@ -49,12 +57,8 @@ pub(crate) fn adapt(key: &Key, object: &mut Value, clone: &str) -> Key {
         new: clone.to_owned(),
         ..Request::default()
     };
-    let confinement = Confinement {
-        args,
-        purpose: Purpose::Rehearsal,
-        // Only the clone's own NetworkPolicy uses it.
-        pod_range: Settings::of(&Value::Null).pods,
-    };
+    // Only the clone's own NetworkPolicy uses the range.
+    let confinement = Confinement::new(args, Purpose::Rehearsal, Settings::of(&Value::Null).pods);
     let new = Key::new(key.kind, clone, &key.name);
     confinement.change(key.kind, object);
     object.metadata_mut().set_namespace(clone);
@@ -62,7 +66,43 @@ pub(crate) fn adapt(key: &Key, object: &mut Value, clone: &str) -> Key {
     new
 }
 
-impl Confinement<'_> {
+impl<'a> Confinement<'a> {
+    pub(super) fn new(args: &'a Request, purpose: Purpose, pod_range: Range) -> Self {
+        let label = if args.is_published {
+            args.new.clone()
+        } else {
+            format!("{:.46}-{:016x}", args.new, rand::random::<u64>())
+        };
+        Self {
+            args,
+            purpose,
+            pod_range,
+            label,
+            login: format!("clone:{:032x}", rand::random::<u128>()),
+        }
+    }
+
+    /// Reports the host names of its objects, and its login if one of them asks for that.
+    pub(super) fn describe(&self, objects: &[Value], report: &mut Report) {
+        let is_own = |object: &&Value| json::namespace(object) == self.args.original;
+        for ingress in objects.iter().filter(is_own).filter(|object| object.kind() == "Ingress") {
+            let rules = Ingress::of(ingress).spec().rules();
+            report.hosts.extend(rules.iter().map(|rule| rule.host().to_owned()));
+            if guards::passwords_of(ingress, "") == Some(LOGIN) {
+                report.login = Some(self.login.clone());
+            }
+        }
+    }
+
+    /// It also has the login as text, for a site that gets `auth` later.
+    fn login_secret(&self) -> Value {
+        let hashes = logins::read(&self.login, &self.label).into_iter().collect();
+        let mut secret = logins::secret(LOGIN, &hashes);
+        secret.metadata_mut().set_namespace(&*self.args.original);
+        Secret::of_mut(&mut secret).data_mut().insert("login", STANDARD.encode(&self.login));
+        secret
+    }
+
     /// Changes the objects of a backup, and returns warnings.
     pub(super) fn apply(&self, objects: &mut Vec<Value>) -> Vec<String> {
         let mut warnings = Vec::new();
@@ -85,7 +125,9 @@ impl Confinement<'_> {
             warnings.extend(change.map(|change| format!("{name} {change}")));
             true
         });
-        objects.push(self.network_policy());
+        objects.extend(self.network_policies());
+        // It replaces that of an original which is a clone itself.
+        objects.extend((self.purpose == Purpose::Use).then(|| self.login_secret()));
         objects.push(json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
             "metadata": {"name": NAME}, "value": PRIORITY, "preemptionPolicy": "Never"}));
         warnings
@@ -99,6 +141,7 @@ impl Confinement<'_> {
         if self.purpose != Purpose::Use {
             namespace.metadata_mut().labels_mut().insert(DRILL_OF, original);
         }
+        set(namespace, ANNOTATIONS, HOST_LABEL, self.label.as_str());
         set(namespace, ANNOTATIONS, TTL, format!("{}s", self.args.ttl.as_secs()));
     }
 
@@ -171,7 +214,7 @@ impl Confinement<'_> {
                 return Some("is of type ClusterIP".into());
             }
             Kind::Ingress => {
-                let hosts = CloneHosts::new(&self.args.new).confine(object);
+                let hosts = CloneHosts::new(&self.args.new, &self.label).confine(object);
                 return Some(format!("serves {}, without TLS", hosts.join(", ")));
             }
             Kind::RoleBinding => {
@@ -214,18 +257,23 @@ impl Confinement<'_> {
         }
     }
 
-    fn network_policy(&self) -> Value {
+    /// With `--allow-egress`, the services that have only internal networks stay inside all the same.
+    fn network_policies(&self) -> Vec<Value> {
         let original = &self.args.original;
-        let peers = if self.args.allow_egress {
-            json!([
+        let policy = |name: &str, pods: Value, peers: Value| {
+            json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": name, "namespace": original},
+                "spec": {"podSelector": pods, "policyTypes": ["Egress"], "egress": [{"to": peers}]}})
+        };
+        let mut policies = vec![policy(NAME, json!({}), json!([{"podSelector": {}}]))];
+        if self.args.allow_egress {
+            let pods = json!({"matchExpressions": [{"key": INTERNAL, "operator": "DoesNotExist"}]});
+            let peers = json!([
                 {"namespaceSelector": {"matchExpressions": [{"key": NAMESPACE_LABEL, "operator": "NotIn", "values": [original]}]}},
                 {"ipBlock": {"cidr": "0.0.0.0/0", "except": [self.pod_range.to_string()]}},
-            ])
-        } else {
-            json!([{"podSelector": {}}])
-        };
-        json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": NAME, "namespace": original},
-            "spec": {"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"to": peers}]}})
+            ]);
+            policies.push(policy(&format!("{NAME}-egress"), pods, peers));
+        }
+        policies
     }
 }
 
@@ -287,7 +335,7 @@ mod tests {
         ["networking.k8s.io/v1 Ingress", {"spec": {"defaultBackend": {}}}, null],
         ["networking.k8s.io/v1 Ingress", {"metadata": {"annotations": {"a/acme": "", "a/server-alias": "", "a/auth-secret": ""}},
             "spec": {"tls": [{}], "defaultBackend": {}, "rules": [{"host": "a.io"}, {"host": "*.a.io"}, {}]}},
-            {"/metadata/annotations": {"a/auth-secret": ""},
+            {"/metadata/annotations": {"a/auth-secret": "skiff-clone-auth"},
              "/spec": {"rules": [{"host": "pr.clone.a.io"}, {"host": "*.pr.clone.a.io"}, {"host": "pr.clone.localhost"}]}}],
         ["policy/v1 PodDisruptionBudget", {}, null],
         ["example.com/v1 Database", {}, null]
@@ -302,9 +350,10 @@ mod tests {
             schedule: None,
             ttl: std::time::Duration::from_secs(1),
             allow_egress: false,
+            is_published: true,
+            guards: Vec::new(),
         };
-        let confinement =
-            Confinement { args, purpose: Purpose::Use, pod_range: "10.42.0.0/16".parse().unwrap() };
+        let confinement = Confinement::new(args, Purpose::Use, "10.42.0.0/16".parse().unwrap());
         let cases: Vec<(String, Value, Value)> = serde_json::from_str(CASES).unwrap();
         for (name, mut object, expected) in cases {
             let (version, kind) = name.split_once(' ').unwrap();

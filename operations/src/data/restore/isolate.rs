@@ -3,11 +3,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use skiff_api::isolation::{self, MEMBER_OF, SHARED_NETWORK};
 use skiff_api::json;
 use skiff_api::{Key, Kind};
 use skiff_engine::controllers::network::addresses::requests_address;
 use skiff_engine::policy::backup::clones::shared;
-use skiff_objects::{AnyObject as _, Pod, Service, Workload};
+use skiff_objects::{
+    AnyObject as _, NetworkPolicy, NetworkPolicyPeer, ObjectMeta, Pod, Service, Workload,
+};
 
 use super::rewrite::{self, each, remove};
 
@@ -51,6 +54,7 @@ pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value)
     {
         *namespace = json!(new.namespace);
     }
+    leave_shared_networks(new, copy);
     // Without its request, the copy would be served on the nodes' public addresses.
     if old.kind == Kind::Service
         && Service::of(original).spec().type_() == "LoadBalancer"
@@ -79,6 +83,38 @@ pub(super) fn separate(old: &Key, new: &Key, original: &Value, copy: &mut Value)
         ));
     }
     warnings
+}
+
+/// Takes a project's copy off the networks that it shares with others, where it would answer to its original's names and
+/// use its original's services. The projects of the copy admit each other instead.
+fn leave_shared_networks(key: &Key, copy: &mut Value) {
+    let leave = |meta: &mut ObjectMeta| {
+        let shared = meta.labels().iter().filter(|(key, _)| key.starts_with(SHARED_NETWORK));
+        for key in shared.map(|(key, _)| key.to_owned()).collect::<Vec<_>>() {
+            meta.labels_mut().remove(&key);
+        }
+    };
+    if key.kind == Kind::Service {
+        leave(copy.metadata_mut());
+    } else if copy.pod(key.kind).is_some_and(|pod| pod.metadata().exists()) {
+        copy.pod_mut(key.kind).into_iter().for_each(|pod| leave(pod.metadata_mut()));
+    }
+    let selected = NetworkPolicy::of(copy).spec().pod_selector().match_labels();
+    let Some(project) = selected.get(MEMBER_OF).map(str::to_owned) else {
+        return;
+    };
+    let is_shared = |peer: &NetworkPolicyPeer| {
+        let requirements = peer.pod_selector().match_expressions();
+        requirements.iter().any(|requirement| requirement.key().starts_with(SHARED_NETWORK))
+    };
+    for rule in NetworkPolicy::of_mut(copy).spec_mut().ingress_mut() {
+        for peer in rule.from_mut() {
+            // An empty list would admit everyone, so the peer is replaced.
+            if is_shared(peer) || peer.0 == isolation::neighbours(&project, "default") {
+                peer.0 = isolation::neighbours(&project, &key.namespace);
+            }
+        }
+    }
 }
 
 /// Changes the type of a Service to ClusterIP.

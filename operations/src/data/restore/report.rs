@@ -30,6 +30,12 @@ pub struct Report {
     /// The workloads that were started again, and are ready.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) restarted: Vec<String>,
+    /// The host names of a clone.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) hosts: BTreeSet<String>,
+    /// The `USER:PASSWORD` of a clone whose sites ask for one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) login: Option<String>,
     /// What the user should know.
     pub warnings: Vec<String>,
     /// What has failed.
@@ -80,6 +86,11 @@ impl Report {
             self.kept.len(),
             self.claims.len()
         ));
+        lines.extend(
+            self.login
+                .iter()
+                .map(|login| format!("The clone's protected sites ask for the login {login}")),
+        );
         for line in lines.iter_mut().filter(|_| self.dry_run) {
             line.push_str(" (dry run)");
         }

@@ -150,7 +150,7 @@ impl Workstation {
             self.edit(checkout, step, *program);
         }
         if step == Step::IntoClone {
-            let clone = "skiff get namespace staging || skiff clone production staging";
+            let clone = "skiff get namespace staging || skiff clone production staging --publish";
             self.shell("", clone).ok();
         }
         let line = self.line(intent);

@@ -110,7 +110,7 @@ mod full {
         };
         let before = objects();
 
-        cluster.skiff("clone shop trial").ok();
+        cluster.skiff("clone shop trial --publish").ok();
         let clone = database(cluster, "trial");
         assert_eq!(clone.sql(ORDERS).unwrap(), "1001");
         cluster.wait_for_pods("trial", "app=front", 1);

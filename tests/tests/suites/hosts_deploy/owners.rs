@@ -8,7 +8,7 @@ const SOON: &str = r#"soon() { for _ in $(seq 240); do "${@:2}" 2>&1 | grep -q -
 #[test]
 fn a_host_name_belongs_to_its_namespace_also_after_down() {
     let developer = released(1);
-    let script = "skiff clone default pr
+    let script = "skiff clone default pr --publish
         version v2; says 'served at http://pr.clone.app.test' skiff compose up --build -n pr
         says v2-a get pr.clone.app.test; serves v1-a
         skiff compose down

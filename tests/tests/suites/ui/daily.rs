@@ -191,7 +191,7 @@ impl Scene {
         browser.press(&ENTER.to_string());
         self.confirm("daily-clone", "isolated namespace", false);
         browser.click("Open past");
-        browser.sees("#applications", "past.clone.shop.test");
+        browser.sees("#applications", ".clone.shop.test");
         self.cluster.wait_for_pods("past", "app=db", 1);
         assert_eq!(self.in_database("past", "busybox ls /data").trim(), "yesterday");
         assert_eq!(self.in_database("shop", "busybox ls /data").trim(), "");

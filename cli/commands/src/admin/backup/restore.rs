@@ -7,9 +7,9 @@ use skiff_api::Millis;
 use skiff_backup::wire::{Catalog, Operation};
 use skiff_operations::Error;
 use skiff_operations::data::DataFailure;
-use skiff_operations::data::restore::clone::{Purpose, Request};
+use skiff_operations::data::restore::clone::Request;
 use skiff_operations::data::restore::{Options, Report, Scope};
-use skiff_operations::release::restore;
+use skiff_operations::release::{create_clone, restore};
 
 use super::{Output, fail_on, repository};
 use crate::args::{BackupRestoreArgs, CloneArgs, Connection, parse_duration};
@@ -103,12 +103,14 @@ pub(crate) async fn clone(connection: &Connection, args: &CloneArgs) -> Result<(
         schedule: args.schedule.clone(),
         ttl: args.ttl,
         allow_egress: args.allow_egress,
+        is_published: args.publish,
+        ..Request::default()
     };
     let remedy = format!("run `skiff delete namespace {new}`, and clone again");
     // Before this check, the namespace may be somebody else's.
     request.check(&session).await?;
     let report = tokio::select! {
-        report = Box::pin(request.create(&session, Purpose::Use)) => report?,
+        report = Box::pin(create_clone(&session, &request)) => report?,
         Ok(()) = crate::process::until_stopped() => {
             return Err(CliError::Failed(format!("the clone was interrupted; {remedy}")));
         }

@@ -4,11 +4,11 @@ use serde_json::{Map, Value};
 
 /// A JSON object under construction.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ObjectBuilder(Map<String, Value>);
+pub(crate) struct ObjectBuilder(Map<String, Value>);
 
 impl ObjectBuilder {
     /// Sets a field, unless the value is empty.
-    pub(super) fn set(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
         let value = value.into();
         let is_empty = match &value {
             Value::Null => true,
@@ -24,13 +24,13 @@ impl ObjectBuilder {
     }
 
     /// Sets a field, even if the value is empty.
-    pub(super) fn put(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
+    pub(crate) fn put(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
         self.0.insert(name.to_owned(), value.into());
         self
     }
 
     /// Sets a field of the nested object `outer`, creating that object if necessary.
-    pub(super) fn put_in(&mut self, outer: &str, name: &str, value: impl Into<Value>) {
+    pub(crate) fn put_in(&mut self, outer: &str, name: &str, value: impl Into<Value>) {
         let inner = self.0.entry(outer).or_insert_with(|| Map::new().into());
         if let Value::Object(inner) = inner {
             inner.insert(name.to_owned(), value.into());
@@ -38,7 +38,7 @@ impl ObjectBuilder {
     }
 
     /// Sets a field to `true` if `is_on`; otherwise omits it.
-    pub(super) fn switch(&mut self, name: &str, is_on: bool) -> &mut Self {
+    pub(crate) fn switch(&mut self, name: &str, is_on: bool) -> &mut Self {
         self.set(name, is_on.then_some(true))
     }
 }

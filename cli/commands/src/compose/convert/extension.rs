@@ -7,13 +7,16 @@ pub(crate) const FIELD: &str = "x-skiff";
 
 /// The keys at the top of a file.
 pub(crate) const OF_PROJECT: [&str; 2] = ["namespace", "daily-points"];
-pub(crate) const OF_SERVICE: [&str; 11] = [
+pub(crate) const OF_SERVICE: [&str; 14] = [
     "host",
     "port",
     "https",
     "https-only",
     "redirect-from",
+    "allow",
+    "auth",
     "max-body",
+    "response-timeout",
     "check",
     "schedule",
     "time-zone",

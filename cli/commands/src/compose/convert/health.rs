@@ -36,15 +36,9 @@ pub(super) fn take(
         return None;
     };
     let command = match (kind.as_str(), rest) {
-        ("CMD", [_, ..]) => {
-            if rest.iter().any(|word| secrecy.is_in(word)) {
-                check.warn("its password is shown in plans and to the role view; with CMD-SHELL it is stored in a Secret");
-            }
-            rest.to_vec()
-        }
-        ("CMD-SHELL", [script, rest @ ..]) => {
-            let script = secrecy.script(script.clone());
-            [&["/bin/sh".to_owned(), "-c".to_owned(), script], rest].concat()
+        ("CMD", [_, ..]) => secrecy.check_words(rest.to_vec()),
+        ("CMD-SHELL", [_, ..]) => {
+            secrecy.check_words([&["/bin/sh".to_owned(), "-c".to_owned()], rest].concat())
         }
         ("NONE", _) => {
             if is_awaited {

@@ -151,6 +151,7 @@ impl Names {
         service: &str,
         ports: &[Port],
         replicas: Option<i64>,
+        networks: &Networks,
     ) -> Vec<Value> {
         if !self.services.contains_key(service) {
             return Vec::new();
@@ -166,7 +167,9 @@ impl Names {
             .collect::<Vec<_>>()
             .join(",");
         let count = replicas.unwrap_or(1).max(1).to_string();
-        let first = json!({"name": own, "annotations": {ALIASES: aliases, replicas::COUNT: count}});
+        let mut first = ObjectBuilder::default();
+        first.set("name", own.as_str()).set("labels", networks.shared_labels(service));
+        first.set("annotations", json!({ALIASES: aliases, replicas::COUNT: count}));
         let others = self
             .objects
             .iter()
@@ -175,7 +178,7 @@ impl Names {
                 **name != own && owners.all(|owner| owner == service)
             })
             .map(|(name, _)| json!({"name": name, "annotations": {replicas::COUNT: count}}));
-        std::iter::once(first).chain(others).map(
+        std::iter::once(first.into()).chain(others).map(
             |meta| json!({"apiVersion": "v1", "kind": "Service", "metadata": meta, "spec": spec}),
         )
         .collect()

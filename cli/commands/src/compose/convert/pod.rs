@@ -31,7 +31,7 @@ impl NetworkMode {
             "none" => Self::None,
             "" | "bridge" | "default" => return Self::Pod,
             other => {
-                item.warn(format!("not supported; the service gets its own address, and its traffic does not pass through {other}"));
+                item.error(format!("not supported: the service would have its own address, and its traffic would not pass through {other}; run both programs in one container"));
                 return Self::Pod;
             }
         };

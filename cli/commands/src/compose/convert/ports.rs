@@ -3,6 +3,7 @@
 //! A published port becomes a `hostPort` on the pod's node, as in Docker.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
@@ -37,11 +38,19 @@ pub(super) struct HostPort {
     pub port: u16,
 }
 
-/// Consumes a service's `ports` and `expose`.
-pub(super) fn take_for(service: &mut Fields<'_>, target: &super::Destination) -> Vec<Port> {
+/// Consumes a service's `ports` and `expose`. `is_internal` means that it has only `internal` networks.
+pub(super) fn take_for(
+    service: &mut Fields<'_>,
+    target: &super::Destination,
+    is_internal: bool,
+) -> Vec<Port> {
     let mut ports = take(service);
     if target.clone.is_some() && unpublish(&mut ports) {
         service.warn("a clone publishes no ports, because it would compete for them; use `skiff port-forward`");
+    } else if is_internal && unpublish(&mut ports) {
+        service.warn(
+            "its ports are not published, as under Docker, because all its networks are internal",
+        );
     }
     ports
 }
@@ -231,9 +240,11 @@ pub(super) fn at_gateways(service: &str, ports: &[Port]) -> Option<Value> {
         "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "selector": {"app": service}, "ports": ports}}))
 }
 
-/// The published ports, in the form of a NetworkPolicy rule's `ports`.
-pub(super) fn published(ports: &[Port]) -> Vec<Value> {
-    let published = ports.iter().filter(|port| port.outside.is_some());
+/// The ports that are published beyond loopback, in the form of a NetworkPolicy rule's `ports`.
+pub(super) fn public(ports: &[Port]) -> Vec<Value> {
+    let is_public =
+        |outside: &HostPort| !outside.ip.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let published = ports.iter().filter(|port| port.outside.as_ref().is_some_and(is_public));
     published.map(|port| json!({"port": port.inside, "protocol": port.protocol})).collect()
 }
 

@@ -1,12 +1,13 @@
 //! Converts the route in a service's `x-skiff` to Ingresses, and decides whether its versions may overlap during an update.
 
 use serde_json::{Value, json};
-use skiff_api::gateway::ACME;
+use skiff_api::gateway::{ACME, CLASS};
 use skiff_node_contract::answer::PORT as HTTP;
 use skiff_objects::ContainerPort;
 use skiff_operations::release::CHECK;
 
 use super::build::ObjectBuilder;
+use super::guard::Guard;
 use super::item::{Fields, Item};
 use super::ports::Port;
 use super::{Context, names, text};
@@ -20,6 +21,7 @@ const START_SECONDS_MAX: u32 = 3600;
 /// The annotation that redirects plain HTTP, only for the host names with a certificate.
 pub(crate) const HTTPS_ONLY: &str = "nginx.ingress.kubernetes.io/ssl-redirect";
 const BODY_LIMIT: &str = "gateway.skiff.io/body-limit";
+const RESPONSE_TIMEOUT: &str = "gateway.skiff.io/response-timeout";
 const REDIRECT: &str = "gateway.skiff.io/permanent-redirect";
 const REDIRECT_CODE: &str = "gateway.skiff.io/permanent-redirect-code";
 
@@ -41,9 +43,13 @@ pub(crate) struct Route {
     /// for one of them does not cost the site its own.
     pub redirected: Site,
     is_https_only: bool,
+    guard: Guard,
     body_bytes_max: Option<i64>,
+    response_timeout: Option<String>,
     pub wants_https: bool,
     pub port: Option<u16>,
+    /// Whether `x-skiff` names that port.
+    is_port_named: bool,
     /// The path of its first answer, or `false`.
     check: Option<String>,
 }
@@ -88,6 +94,7 @@ impl Site {
         let paths = json!([{"path": "/", "pathType": "Prefix", "backend": backend}]);
         let rule = |host: &String| json!({"host": host, "http": {"paths": paths}});
         let mut spec = ObjectBuilder::default();
+        spec.set("ingressClassName", CLASS);
         spec.set("rules", self.hosts.iter().map(rule).collect::<Vec<_>>());
         if !self.certified.is_empty() {
             annotations.set(ACME, "true");
@@ -111,7 +118,15 @@ impl Route {
     ) -> Self {
         let mut hosts = take_hosts(fields, "host");
         if hosts.is_empty() {
-            let keys = ["check", "redirect-from", "max-body", "https-only"];
+            let keys = [
+                "check",
+                "redirect-from",
+                "allow",
+                "auth",
+                "max-body",
+                "response-timeout",
+                "https-only",
+            ];
             for item in keys.iter().filter_map(|key| fields.take(key)) {
                 item.error("needs a host");
             }
@@ -134,7 +149,11 @@ impl Route {
         }
         let exposed = context.target.images.get(service).map(|image| &image.ports[..]);
         let is_needed = !hosts.is_empty() && !is_pending;
+        let is_port_named = fields.peek("port").is_some_and(|port| !port.is_null());
         let port = take_port(fields, listed, exposed.unwrap_or_default(), is_needed);
+        let guard = Guard::take(service, fields, context);
+        guard.check(port, listed, fields);
+        let timeout = fields.take("response-timeout");
         let check = fields.take("check");
         let body = fields.take("max-body");
         let redirecting = text::distinct_name(&format!("{service}-redirect"));
@@ -144,8 +163,12 @@ impl Route {
             is_https_only,
             body_bytes_max: body
                 .and_then(|item| item.read("a size such as 100m, or 0", text::size)),
+            guard,
+            response_timeout: timeout
+                .and_then(|item| item.read("a time of up to 24h, such as 5m", duration)),
             wants_https,
             port,
+            is_port_named,
             check: check.and_then(|item| item.read("a path such as /health, or false", path)),
         }
     }
@@ -164,6 +187,12 @@ impl Route {
     /// The port that the gateways connect to.
     pub(super) fn published(&self) -> Option<u16> {
         if self.served.hosts.is_empty() { None } else { self.port }
+    }
+
+    /// The port at which the gateways are admitted. Without a host name, `port` admits them for an Ingress of the user.
+    pub(super) fn gateway_port(&self) -> Option<Value> {
+        let named = || self.port.filter(|_| self.is_port_named).map(Value::from);
+        self.published().map(|_| HTTP.into()).or_else(named)
     }
 
     /// Names the port among those of a container.
@@ -200,10 +229,13 @@ impl Route {
         settings.set(CHECK, self.check.as_deref());
         settings.set(HTTPS_ONLY, redirects.then_some("true"));
         settings.set(BODY_LIMIT, self.body_bytes_max.map(|bytes| bytes.to_string()));
+        settings.set(RESPONSE_TIMEOUT, self.response_timeout.as_deref());
+        self.guard.annotate(&mut settings);
         let mut objects = vec![
             json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": backend_name(service)}, "spec": pods}),
-            self.served.ingress(service, settings),
         ];
+        objects.extend(self.guard.secret(service));
+        objects.push(self.served.ingress(service, settings));
         if !self.redirected.hosts.is_empty() {
             let mut settings = ObjectBuilder::default();
             settings.set(REDIRECT, self.served.url(first) + "$request_uri");
@@ -280,6 +312,10 @@ fn take_port(
         fields.error(format!("{found} exposed; name the one for HTTP with `skiff deploy --port`, or with `port` in x-skiff"));
     }
     None
+}
+
+fn duration(text: &str) -> Option<String> {
+    skiff_api::duration::parse(text).ok().map(|_| text.to_owned())
 }
 
 fn path(text: &str) -> Option<String> {

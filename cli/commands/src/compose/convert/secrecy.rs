@@ -3,7 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use skiff_diagnosis::names_a_credential;
+use skiff_diagnosis::credentials::{self, has_login, names_a_credential};
+use skiff_node_contract::compose::HEALTH_CHECK;
 
 use super::item::Fields;
 use super::load::{ORIGINS, Origins, Variables};
@@ -12,15 +13,17 @@ use super::{Context, text};
 /// The label of a Secret with a service's variables. Its value is the service's name.
 pub(crate) const VARIABLES: &str = skiff_records::release::VARIABLES_OF;
 
-/// The variable that has the script of a health check.
-const HEALTH_CHECK: &str = "SKIFF_HEALTHCHECK";
+/// A shorter value, such as `true`, is in a command only by chance.
+const KNOWN_BYTES_MIN: usize = 6;
 
 /// Collects the values of one container that go into a Secret.
 #[derive(Debug, Default)]
-pub(super) struct Secrecy {
+pub(crate) struct Secrecy {
     /// Whether it hides more than the values of env files.
     is_on: bool,
     origins: Origins,
+    /// The values of the credentials in the service's `environment`.
+    known: Vec<String>,
     hidden: Variables,
 }
 
@@ -28,11 +31,24 @@ impl Secrecy {
     pub(super) fn take(service: &mut Fields<'_>, context: &Context<'_>) -> Self {
         let origins = service.take(ORIGINS).map(|item| item.value);
         let origins = serde_json::from_value(origins.unwrap_or_default());
+        let variables =
+            service.peek("environment").and_then(Value::as_object).into_iter().flatten();
+        let known = variables.filter_map(|(name, value)| {
+            let is_secret =
+                |text: &&str| text.len() >= KNOWN_BYTES_MIN && is_credential(name, text);
+            value.as_str().filter(is_secret).map(str::to_owned)
+        });
         Self {
+            known: known.collect(),
             is_on: context.target.is_up,
             origins: origins.unwrap_or_default(),
             hidden: Variables::new(),
         }
+    }
+
+    /// For the pod of `skiff compose run`.
+    pub(crate) fn of_task() -> Self {
+        Self { is_on: true, ..Self::default() }
     }
 
     /// Whether an entry of `environment` is hidden.
@@ -48,37 +64,52 @@ impl Secrecy {
         self.is_on && (has_login(text) || credentials.any(|(_, value)| text.contains(value)))
     }
 
-    pub(super) fn hide(&mut self, name: String, value: String) {
+    pub(crate) fn hide(&mut self, name: String, value: String) {
         self.hidden.insert(name, value);
+    }
+
+    /// For each word of a command, whether it has a credential, or seems to.
+    fn suspects(&self, words: &[String]) -> Vec<bool> {
+        let is_known = |word: &str| self.known.iter().any(|value| word.contains(value));
+        let judged = words.iter().zip(credentials::passwords(words));
+        judged
+            .map(|(word, seems)| self.is_in(word) || self.is_on && (seems || is_known(word)))
+            .collect()
     }
 
     /// The words of a container's `command` or `args`. The node fills in those with a credential from variables whose
     /// names begin with `prefix`.
-    pub(super) fn words(&mut self, prefix: &str, words: Vec<String>) -> Vec<String> {
-        let convert = |(index, word): (usize, String)| {
-            if !self.is_in(&word) {
-                return text::literal(word);
+    pub(crate) fn words(&mut self, prefix: &str, words: Vec<String>) -> Vec<String> {
+        self.replace(prefix, words, text::literal)
+    }
+
+    /// The same for a health check, in which the node fills in nothing else.
+    pub(super) fn check_words(&mut self, words: Vec<String>) -> Vec<String> {
+        self.replace(HEALTH_CHECK, words, std::convert::identity)
+    }
+
+    fn replace(
+        &mut self,
+        prefix: &str,
+        words: Vec<String>,
+        shown: fn(String) -> String,
+    ) -> Vec<String> {
+        let suspects = self.suspects(&words);
+        let convert = |(index, (word, is_suspect)): (usize, (String, bool))| {
+            if !is_suspect {
+                return shown(word);
             }
             let name = format!("{prefix}_{index}");
             let reference = format!("$({name})");
             self.hide(name, word);
             reference
         };
-        words.into_iter().enumerate().map(convert).collect()
-    }
-
-    /// The script of a health check, or one that runs it from a variable.
-    pub(super) fn script(&mut self, script: String) -> String {
-        if !self.is_in(&script) {
-            return script;
-        }
-        self.hide(HEALTH_CHECK.to_owned(), script);
-        format!("eval \"${HEALTH_CHECK}\"")
+        words.into_iter().zip(suspects).enumerate().map(convert).collect()
     }
 
     /// Adds a Secret with what was hidden since the last call, and returns the entries of `env` that refer to it. It is
     /// named after its content, so that an earlier version of the service keeps its values.
-    pub(super) fn store(&mut self, owner: &str, secrets: &mut Vec<Value>) -> Vec<Value> {
+    pub(crate) fn store(&mut self, owner: &str, secrets: &mut Vec<Value>) -> Vec<Value> {
         let hidden = std::mem::take(&mut self.hidden);
         if hidden.is_empty() {
             return Vec::new();
@@ -108,14 +139,5 @@ fn key(name: &str) -> String {
 
 fn is_credential(name: &str, value: &str) -> bool {
     // The shell's `PWD` is a directory.
-    names_a_credential(name) && name != "PWD" || has_login(value)
-}
-
-/// Whether a text has a URL with a password.
-fn has_login(text: &str) -> bool {
-    text.split("://").skip(1).any(|rest| {
-        let authority = rest.split(['/', ' ']).next().unwrap_or_default();
-        let login = authority.rsplit_once('@');
-        login.is_some_and(|(login, _)| login.contains(':'))
-    })
+    names_a_credential(name) && name != "PWD" || credentials::has_password(value)
 }

@@ -173,7 +173,8 @@ pub(super) fn unit(
     let mut template = Template::take(&mut draft, &mut deploy, mode, life, context, shared);
     let Template { container, pod, .. } = &mut template;
     let build = image::take(&mut draft, context, &shared.secrets, container, pod);
-    let ports = ports::take_for(&mut draft.fields, context.target);
+    let is_internal = shared.networks.is_internal(&name);
+    let ports = ports::take_for(&mut draft.fields, context.target, is_internal);
     let is_pending = context.target.is_up && !context.target.images.contains_key(&name);
     let route = Route::take(&name, &mut own, context, &ports, is_pending);
     let sharing = Sharing {
@@ -201,7 +202,7 @@ pub(super) fn unit(
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
     let mut objects = vec![workload.object(&name, starts_first, ready_seconds, meta, pod)];
     if !workload.is_scheduled() {
-        objects.extend(shared.names.services(&name, &ports, workload.replicas));
+        objects.extend(shared.names.services(&name, &ports, workload.replicas, &shared.networks));
     }
     objects.extend(access(&name, mode, &ports, &route, shared));
     let unit = ConvertedService {
@@ -224,12 +225,11 @@ fn access(
     route: &Route,
     shared: &Shared<'_>,
 ) -> Vec<Value> {
-    let mut objects = route.objects(name);
+    let policy = shared.networks.published_ports_policy(name, ports, route.gateway_port());
+    let mut objects: Vec<_> = policy.into_iter().chain(route.objects(name)).collect();
     if route.published().is_some() {
         objects.extend(ports::at_gateways(name, ports));
     }
-    let networks = &shared.networks;
-    objects.extend(networks.published_ports_policy(name, ports, route.published()));
     if mode == NetworkMode::None {
         objects.push(networks::disconnect(name));
     }

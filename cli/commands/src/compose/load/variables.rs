@@ -57,11 +57,11 @@ pub(super) fn interpolate_all(
     }
 }
 
-/// Whether a value that lacks a variable would give a site another name or namespace, or open a port on all addresses.
+/// Whether a value that lacks a variable would give a site another name, namespace or password, or open a port on all addresses.
 fn decides_access(spot: &KeyPath, text: &str) -> bool {
     match spot.keys()[..] {
         ["x-skiff", "namespace"]
-        | ["services", _, "x-skiff", "host" | "redirect-from"]
+        | ["services", _, "x-skiff", "host" | "redirect-from" | "allow" | "auth"]
         | ["services", _, "ports", "host_ip"] => true,
         ["services", _, "ports"] => text.strip_prefix(':').is_some_and(|ports| ports.contains(':')),
         _ => false,

@@ -133,11 +133,16 @@ fn a_password_is_only_in_a_secret_however_it_is_spelled() {
         "environment: {A: '${TOKEN}'}",
         "environment: ['A=x-${TOKEN:-none}']",
         "environment: [TOKEN]",
+        "environment: {DSN: 'host=db password=t0k3n'}",
         "environment: {DB_PASSWORD: t0k3n}",
         "environment: {DB: 'postgres://app:t0k3n@db/app'}",
         "command: 'redis-server --requirepass ${TOKEN}'",
         "entrypoint: [sh, -c, 'login $TOKEN']",
         "healthcheck: {test: 'ping -p${TOKEN}'}",
+        "healthcheck: {test: [CMD, ping, $TOKEN]}",
+        "healthcheck: {test: [CMD, redis-cli, -a, t0k3n, ping]}",
+        "command: 'redis-server --requirepass t0k3n'",
+        "command: 'login my-t0k3n', environment: {PASSWORD: my-t0k3n}",
         "pre_start: [{command: 'migrate $TOKEN'}]",
         "pre_start: [{command: migrate, environment: {A: $TOKEN}}]",
     ] {
@@ -149,8 +154,6 @@ fn a_password_is_only_in_a_secret_however_it_is_spelled() {
         let secret = converted.shared[0]["metadata"]["name"].as_str().unwrap();
         assert!(shown.contains(secret), "{fields}: {shown}");
     }
-    let (_, remarks) = up("healthcheck: {test: [CMD, ping, $TOKEN]}", "");
-    assert!(remarks[0].contains("CMD-SHELL"), "{remarks:?}");
     let (plain, _) = up("command: run $TAG, environment: {A: '${NONE:-a}'}", "");
     assert_eq!(plain.shared, [] as [Value; 0]);
 }

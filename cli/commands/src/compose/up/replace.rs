@@ -28,7 +28,7 @@ const UNUSED_AGE_MIN: Duration = Duration::from_secs(3600);
 /// Only a finalizer delays the deletion of a Secret.
 const DELETION_MAX: Duration = Duration::from_secs(10);
 
-/// Fails if a wanted object exists and is not the project's. Warns about DNS names that others have too.
+/// Fails if a wanted object exists and is not the project's, or if a new DNS name leads to another's Service already.
 pub(super) async fn check_others(
     cluster: &Cluster,
     project: &Project,
@@ -36,32 +36,65 @@ pub(super) async fn check_others(
     own: &[(Key, Value)],
 ) -> Result<(), CliError> {
     let is_own = |key: &Key| own.iter().any(|(own, _)| own == key);
-    for Desired { key, .. } in target.objects().filter(|manifest| !is_own(&manifest.key)) {
-        // Another deployment of the project may have created it during the build.
-        let is_foreign = |found: Value| {
-            marks::label(&found, marks::LABEL) != Some(&text::label(&project.id.name))
-        };
-        if cluster.client.get_opt(key).await?.is_some_and(is_foreign) {
-            return Err(CliError::Usage(format!(
-                "{} already exists and does not belong to project {}; delete it, or choose another namespace with --namespace",
-                resource::display(key.kind, &key.name),
-                project.id.name
-            )));
+    let label = text::label(&project.id.name);
+    // Another deployment of the project may have created it during the build.
+    let is_foreign = |found: &Value| marks::label(found, marks::LABEL) != Some(&label);
+    let services = target.services.iter().flat_map(|service| &service.objects);
+    for Desired { key, .. } in services.chain(&target.shared).filter(|wanted| !is_own(&wanted.key))
+    {
+        if let Some(found) = cluster.client.get_opt(key).await?.filter(is_foreign) {
+            return Err(clash(project, &resource::display(key.kind, &key.name), &found));
         }
     }
     let services = target.objects().filter(|manifest| manifest.key.kind == Kind::Service);
     let names: BTreeSet<&str> = services.flat_map(|manifest| dns_names(&manifest.value)).collect();
+    let stored = own.iter().filter(|(key, _)| key.kind == Kind::Service);
+    let present: BTreeSet<&str> = stored.flat_map(|(_, service)| dns_names(service)).collect();
     let all =
         cluster.list(Kind::Service, Some(&cluster.namespace), &ListOptions::default()).await?;
-    for other in all.iter().filter(|other| !is_own(&json::key(Kind::Service, other))) {
+    for other in
+        all.iter().filter(|other| !is_own(&json::key(Kind::Service, other)) && is_foreign(other))
+    {
         for name in dns_names(other).filter(|name| names.contains(name)) {
-            let other = json::name(other);
+            let what = format!("the DNS name {name} of service/{}", json::name(other));
+            if !present.contains(name) {
+                return Err(clash(project, &what, other));
+            }
             print::warning(&format!(
-                "service/{other} has the DNS name {name} too; choose another namespace with --namespace"
+                "{what} leads to this project too; give one of them another namespace"
             ));
         }
     }
     Ok(())
+}
+
+/// Names the owner of an object that is in the way. It never advises deleting that, since it may be a database.
+fn clash(project: &Project, what: &str, found: &Value) -> CliError {
+    let (name, namespace) = (&project.id.name, json::namespace(found));
+    let helm = json::annotation(found, "meta.helm.sh/release-name");
+    let (owner, same) = match marks::label(found, marks::LABEL) {
+        Some(owner) if project.has_file() => (
+            format!("project {owner}"),
+            format!(" If this is a checkout of {owner}, pass -p {owner}."),
+        ),
+        Some(owner) => (format!("project {owner}"), String::new()),
+        None if helm.is_empty() => {
+            ("a manifest or a command outside any project".to_owned(), String::new())
+        }
+        None => (format!("the Helm release {helm}"), String::new()),
+    };
+    let mut offered = text::name(name);
+    if offered == namespace {
+        offered += "-2";
+    }
+    let in_file = if project.has_file() {
+        format!(", or `x-skiff: {{namespace: {offered}}}` in its file")
+    } else {
+        String::new()
+    };
+    CliError::Usage(format!(
+        "{what} in namespace {namespace} belongs to {owner}. Give {name} its own namespace with `-n {offered}`{in_file}.{same}"
+    ))
 }
 
 fn dns_names(service: &Value) -> impl Iterator<Item = &str> {

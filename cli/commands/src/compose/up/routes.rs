@@ -184,10 +184,16 @@ async fn check_hosts(
                 let remedy = if is_renamed {
                     "--remove-orphans replaces that service once the new one answers"
                 } else {
-                    "delete that, or choose another host name"
+                    "choose another host name, or remove it there first"
                 };
+                let stored = all.iter().find(|ingress| json::name(ingress) == other);
+                let owner = stored.and_then(|ingress| marks::label(ingress, marks::LABEL));
+                let owner = owner
+                    .filter(|owner| *owner != label)
+                    .map(|owner| format!(" of project {owner}"));
+                let owner = owner.unwrap_or_default();
                 return Err(CliError::Usage(format!(
-                    "{host} already leads to ingress/{other}; {remedy}"
+                    "{host} already leads to ingress/{other}{owner}; {remedy}"
                 )));
             }
         }
@@ -238,7 +244,7 @@ pub(super) async fn announce(
         }
         Some(port) => {
             print::note(&format!(
-                "--host publishes it. To try it from here: skiff port-forward -n {namespace} deploy/{name} 8080:{port}"
+                "Other projects reach it only from its namespace, and not in `default`. --host publishes it. To try it from here: skiff port-forward -n {namespace} deploy/{name} 8080:{port}"
             ));
             return print::line(&format!(
                 "{name} is served only inside the cluster, at http://{name}.{namespace}:{port}"

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_client::{DeleteOptions, WriteOptions};
-use skiff_objects::{ContainerState, Pod};
+use skiff_objects::{AnyObject as _, ContainerState, Pod};
 use skiff_operations::objects::blocking;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
@@ -19,7 +20,13 @@ use crate::output::print;
 const EXIT_CODE_WAIT: Duration = Duration::from_secs(60);
 
 /// The pod has one container, whose streams its node keeps from the start. `timeout` limits the wait for its start.
-pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Result<(), CliError> {
+/// It waits for `secrets`, which are deleted with it.
+pub(crate) async fn run(
+    cluster: &Cluster,
+    pod: &Pod,
+    secrets: &[Value],
+    timeout: Duration,
+) -> Result<(), CliError> {
     let listen = |kind| signal(kind).map_err(|why| CliError::process("cannot handle signals", why));
     let mut interrupted = listen(SignalKind::interrupt())?;
     let mut terminated = listen(SignalKind::terminate())?;
@@ -30,7 +37,10 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
     let container = pick::container(cluster, &created, None, true)?;
     let has_terminal = pod.spec().containers().iter().any(|container| container.tty());
     let ended = tokio::select! {
-        ended = Box::pin(follow(&container, has_terminal, timeout)) => ended,
+        ended = Box::pin(async {
+            create_for(cluster, &created, secrets).await?;
+            follow(&container, has_terminal, timeout).await
+        }) => ended,
         _ = interrupted.recv() => Err(CliError::Exited(130)),
         _ = terminated.recv() => Err(CliError::Exited(143)),
     };
@@ -45,6 +55,20 @@ pub(crate) async fn run(cluster: &Cluster, pod: &Pod, timeout: Duration) -> Resu
         print::warning(&format!("pod/{name} could not be deleted"));
     }
     ended
+}
+
+async fn create_for(cluster: &Cluster, pod: &Pod, secrets: &[Value]) -> Result<(), CliError> {
+    let meta = pod.metadata();
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": meta.name(), "uid": meta.uid()});
+    for mut secret in secrets.iter().cloned() {
+        secret.metadata_mut().set_owner_references([owner.clone()]);
+        let options = WriteOptions::default();
+        let _: Value = cluster
+            .client
+            .create(Kind::Secret, Some(&cluster.namespace), &secret, &options)
+            .await?;
+    }
+    Ok(())
 }
 
 async fn follow(

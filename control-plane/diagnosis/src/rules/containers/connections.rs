@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 
 use skiff_api::finding::Cause;
+use skiff_api::isolation::MEMBER_OF;
 use skiff_api::json::items;
 use skiff_api::{Kind, Object};
 use skiff_objects::{Parse as _, Service};
@@ -128,6 +129,23 @@ impl<'a> Container<'a> {
             .collect()
     }
 
+    /// The same for a container that runs, and has not complained. Services often share their variables, so one that names a
+    /// closed project or network need not call it.
+    pub(super) fn broken_address_in_use(&self) -> Option<Problem> {
+        let problem = self.broken_address()?;
+        let is_in_project = self.pod.object.meta().labels.get(MEMBER_OF).is_some();
+        if problem.cause != Cause::BlockedByNetworkPolicy || !is_in_project {
+            return Some(problem);
+        }
+        let (summary, fix) = (&problem.summary, problem.fix.trim_end_matches('.'));
+        let doubt = format!(
+            "whether {} needs an address in its settings that is closed to it: {summary} {fix}",
+            self.name
+        );
+        self.pod.rules.progress.borrow_mut().outcome.doubts.insert(doubt);
+        None
+    }
+
     /// An address that cannot work, whether or not the program has said so.
     pub(super) fn broken_address(&self) -> Option<Problem> {
         let rules = self.pod.rules;
@@ -141,7 +159,11 @@ impl<'a> Container<'a> {
                     .or_else(|| match self.port_of(address, service) {
                         Ok(port) => rules
                             .visit(service, || {
-                                rules.barrier(service, port, self.pod.object).into_iter().collect()
+                                let barrier = rules.barrier(service, port, self.pod.object);
+                                barrier
+                                    .or_else(|| self.closed_port(address, service))
+                                    .into_iter()
+                                    .collect()
                             })
                             .pop(),
                         // A program's own name and port are no address that it connects to.
@@ -193,6 +215,9 @@ impl<'a> Container<'a> {
         };
         let problem = match port {
             Some(index) => check(index),
+            None if self.closed_port(address, service).is_some() => {
+                self.closed_port(address, service)
+            }
             // The container may use any of the ports, so all of them must fail.
             None => (0..items(&value, "/spec/ports").len().max(1))
                 .map(check)
@@ -206,6 +231,16 @@ impl<'a> Container<'a> {
             self.name,
             service.key().name
         )))
+    }
+
+    /// The policy that keeps the container from a Compose service, which is reached at every port, listed or not.
+    fn closed_port(&self, address: &Address, service: &Object) -> Option<Problem> {
+        skiff_engine::policy::network::replica_count(&service.parse())?;
+        let (rules, object) = (self.pod.rules, self.pod.object);
+        let target =
+            rules.pods_behind(service).into_iter().find(|pod| pod.key() != object.key())?;
+        let listed = || service.parse::<Service>().spec().ports().first()?.port().try_into().ok();
+        rules.blocking_policy(&Client::Pod(object), target, address.port.or_else(listed)?, "TCP")
     }
 
     /// The index of the Service's port that an address uses, if that is known.

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use skiff_api::finding::Cause;
+use skiff_api::isolation::{MEMBER_OF, SHARED_NETWORK};
 use skiff_api::{Key, Kind, Object};
+use skiff_node_contract::alias::ALIASES;
 use skiff_objects::{Parse as _, Workload};
 
 use super::Container;
@@ -42,6 +44,9 @@ impl<'a> Container<'a> {
         let host = host.to_lowercase();
         let labels: Vec<_> = host.split('.').take_while(|label| *label != "svc").collect();
         let is_internal = labels.len() < host.split('.').count();
+        if let Some(service) = self.service_with_name(&host) {
+            return Destination::Service(service);
+        }
         let is_namespace =
             |name: &str| name == own || rules.get(&Key::cluster(Kind::Namespace, name)).is_some();
         let find =
@@ -70,6 +75,24 @@ impl<'a> Container<'a> {
             (None, _) if rules.is_missing(&key) && !name.is_empty() => Destination::Missing(key),
             (None, _) => Destination::Outside,
         }
+    }
+
+    /// The Compose service that has a name, in the pod's namespace or on one of its shared networks.
+    fn service_with_name(&self, host: &str) -> Option<&'a Object> {
+        let (rules, pod) = (self.pod.rules, self.pod.object);
+        let labels = &pod.meta().labels;
+        let has_name = |service: &&Object| {
+            let value = service.parse::<skiff_objects::Service>();
+            let aliases = value.metadata().annotations().text(ALIASES);
+            *service.key().name == *host || aliases.split(',').any(|alias| alias == host)
+        };
+        labels.get(MEMBER_OF).filter(|_| !host.is_empty() && !self.has_alias(host))?;
+        let is_shared = |service: &&Object| {
+            let mut keys = service.meta().labels.iter().map(|(key, _)| key);
+            keys.any(|key| key.starts_with(SHARED_NETWORK) && labels.get(key).is_some())
+        };
+        let own = rules.list(Kind::Service, &pod.key().namespace).into_iter().find(has_name);
+        own.or_else(|| rules.list(Kind::Service, "").into_iter().filter(is_shared).find(has_name))
     }
 
     fn is_pod(&self, name: &str) -> bool {

@@ -179,7 +179,11 @@ impl Container<'_> {
 
     pub(super) fn failed_probe(&self, kind: ProbeKind, output: &Output) -> Problem {
         let probe = self.probe(kind);
-        let message = probe.failure.map(|(_, message)| message);
+        let message = probe.failure.map(|(fault, message)| match (fault, self.failed_command()) {
+            (ProbeFault::Exit(code), Some(output)) => format!("It exits with {code}: {output}"),
+            _ => message.to_owned(),
+        });
+        let message = message.as_deref();
         let with_probe = |problem: Problem| {
             let problem =
                 problem.seen(format!("The probe: {} {}", probe.handler, probe.spec[probe.handler]));

@@ -37,13 +37,13 @@ impl Container<'_> {
             }
             _ => (Cause::PodPending, self.cannot_run(message)),
         };
-        // The message of a hook is its output.
         let quoted = if problem.cause == Cause::HookFailing { "its hook fails" } else { message };
         Some(problem.causing(self.symptom(symptom, &format!("cannot start: {reason}: {quoted}."))))
     }
 
     pub(super) fn failed_hook(&self) -> Problem {
         self.at(Cause::HookFailing, "/lifecycle/postStart", "fails in its postStart hook")
+            .seen_all(self.failed_command().map(|output| format!("It prints: {output}")))
             .fix(self.pod.advise("Correct the hook"))
     }
 

@@ -82,6 +82,7 @@ impl Classifier<'_> {
             );
         }
         let failures = self.with_traffic(key, failures);
+        self.note_refusals(key);
         let symptom = failing_route(key, &value);
         let failures = failures.into_iter().map(|problem| {
             if problem.is_passing() { problem } else { problem.causing(symptom.clone()) }

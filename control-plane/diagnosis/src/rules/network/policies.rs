@@ -6,13 +6,14 @@ use ipnet::IpNet;
 use serde_json::{Value, json};
 use skiff_api::finding::Cause;
 use skiff_api::gateway::{Host, Known};
+use skiff_api::isolation::{self, FALLBACK, MEMBER_OF, NODES};
 use skiff_api::json::{at, items};
 use skiff_api::{Key, Kind, LabelSelector, Labels, Object};
 use skiff_engine::object::owners;
 use skiff_engine::policy::volume::find_node;
 use skiff_objects::{
     AnyObject as _, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicyRule, NetworkPolicySpec,
-    Parse as _, Typed as _,
+    Parse as _, Typed as _, settings,
 };
 
 use super::routes::is_tunnelled;
@@ -52,6 +53,14 @@ struct Peer<'a> {
 fn selects(selector: &Value, labels: &Labels) -> bool {
     selector.is_null()
         || LabelSelector::from_json(selector).is_ok_and(|selector| selector.matches(labels))
+}
+
+fn is_for_nodes(peer: &NetworkPolicyPeer) -> bool {
+    peer.namespace_selector().match_labels().get(NODES) == Some("true")
+}
+
+fn is_fallback(policy: &Object) -> bool {
+    settings::FALLBACK.given(&policy.to_value()) == Some(true)
 }
 
 fn is_in_block(peer: &NetworkPolicyPeer, ip: IpAddr) -> bool {
@@ -118,11 +127,7 @@ impl Classifier<'_> {
 
     fn gateway_denial(&self, pod: &Object, connection: &Connection<'_>) -> Option<Problem> {
         let all = &self.observed.gateways;
-        let blocks = all
-            .iter()
-            .flat_map(|known| self.sources_of(known))
-            .map(|ip| json!({"ipBlock": {"cidr": IpNet::from(ip).to_string()}}));
-        let needed = self.viewer.is_admin().then(|| blocks.into_iter().collect::<Value>());
+        let needed = Some(json!([{"namespaceSelector": {"matchLabels": {NODES: "true"}}}]));
         let node = find_node(self.state, pod.pod()?.node.as_ref()?)?;
         let own = node.node()?.address;
         // A node always reaches its own pods.
@@ -130,10 +135,11 @@ impl Classifier<'_> {
             .iter()
             .map(|known| (known, self.sources_of(known)))
             .filter(|(_, ips)| ips.first().is_some_and(|ip| !ip.is_loopback() && Some(*ip) != own));
-        let facts = "The gateway is not a pod, so only an ipBlock with its node's address matches it, or through a \
-                     tunnel one with the first address of that node's pod range.";
+        let facts = "The gateway is not a pod, so only the peer for nodes matches it, or an ipBlock with its node's \
+                     address, or through a tunnel with the first address of that node's pod range.";
         remote.find_map(|(known, ips)| {
             let matches = |peer: &NetworkPolicyPeer| match ips[..] {
+                _ if is_for_nodes(peer) => true,
                 [direct, tunnel] if is_in_block(peer, direct) != is_in_block(peer, tunnel) => self
                     .uses_tunnel(known, node)
                     .is_none_or(|uses| uses == is_in_block(peer, tunnel)),
@@ -200,6 +206,7 @@ impl Classifier<'_> {
         };
         let namespaces = self.list(Kind::Namespace, "");
         namespaces.is_empty()
+            || is_for_nodes(peer)
             || namespaces.iter().any(|namespace| {
                 selects(selector, &namespace.meta().labels) && has_pods(&namespace.key().name)
             })
@@ -223,10 +230,13 @@ impl Classifier<'_> {
             if peer.has_ip_block() {
                 return view.ip.is_none_or(|ip| is_in_block(peer, ip));
             }
+            if view.host_network {
+                return is_for_nodes(peer);
+            }
             let is_in_scope = peer.get("namespaceSelector").map_or(is_neighbour, |selector| {
                 namespace.is_none_or(|labels| selects(selector, labels))
             });
-            is_in_scope && !view.host_network && selects(peer.pod_selector(), &other.meta().labels)
+            is_in_scope && selects(peer.pod_selector(), &other.meta().labels)
         };
         let labels = &self.lasting_labels(other);
         let mut needed = json!({"podSelector": {"matchLabels": as_json(labels)}});
@@ -242,16 +252,21 @@ impl Classifier<'_> {
                 namespace.map_or(name.to_string(), pairs)
             );
         }
-        self.denial(
-            direction,
-            subject,
-            connection,
-            &Peer {
-                matches: &matches,
-                needed: (!labels.is_empty()).then(|| json!([needed])),
-                facts,
-            },
-        )
+        let needed = (!labels.is_empty()).then(|| json!([needed]));
+        let peer = Peer { matches: &matches, needed, facts };
+        let problem = self.denial(direction, subject, connection, &peer)?;
+        Some(match closed_project(subject, other) {
+            Some((fact, advice))
+                if direction == INGRESS && self.has_only_fallbacks(direction, subject) =>
+            {
+                problem.seen(fact).fix(advice)
+            }
+            _ => problem,
+        })
+    }
+
+    fn has_only_fallbacks(&self, [kind, ..]: Direction, subject: &Object) -> bool {
+        self.applying(kind, subject).iter().all(|(policy, _)| is_fallback(policy))
     }
 
     /// The labels that a pod shares with its successors.
@@ -265,7 +280,7 @@ impl Classifier<'_> {
     /// The fix that adds a policy of its own. A rule in an existing one would open all pods that it selects.
     fn allowance(
         &self,
-        [kind, rules, _]: Direction,
+        direction @ [kind, rules, _]: Direction,
         subject: &Object,
         rule: &Value,
     ) -> Option<Repair> {
@@ -275,16 +290,19 @@ impl Classifier<'_> {
             format!("{}-{rules}-{:08x}", owner.name, crc32fast::hash(rule.to_string().as_bytes()));
         let selector = json!({"matchLabels": as_json(&labels)});
         let spec = json!({"podSelector": selector, "policyTypes": [kind], rules: [rule]});
+        let mut annotations = json!({});
+        // Any other policy would replace those in force.
+        if self.has_only_fallbacks(direction, subject) {
+            annotations = json!({FALLBACK: "true"});
+        }
+        let key = Key::new(Kind::NetworkPolicy, &owner.namespace, &name);
         Some(Repair {
             summary: format!(
                 "Create NetworkPolicy {name}, with only that rule, for the pods with {}.",
                 pairs(&labels)
             ),
             tested: true,
-            requests: vec![creation(
-                &Key::new(Kind::NetworkPolicy, &owner.namespace, &name),
-                &spec,
-            )],
+            requests: vec![creation(&key, &annotations, &spec)],
         })
     }
 
@@ -329,9 +347,10 @@ impl Classifier<'_> {
         Some(problem.fix(edit(advice, key)))
     }
 
-    /// The policies of one type that select a pod, with their specs.
+    /// The policies of one type that are in force for a pod, with their specs.
     fn applying(&self, kind: &str, subject: &Object) -> Vec<(&Object, Value)> {
-        self.list(Kind::NetworkPolicy, &subject.key().namespace)
+        let mut found = self
+            .list(Kind::NetworkPolicy, &subject.key().namespace)
             .into_iter()
             .map(|policy| (policy, policy.parse_spec::<NetworkPolicySpec>().0))
             .filter(|(_, spec)| {
@@ -339,8 +358,32 @@ impl Classifier<'_> {
                 spec.policy_types().contains(kind)
                     && selects(spec.pod_selector(), &subject.meta().labels)
             })
-            .collect()
+            .collect();
+        isolation::keep_in_force(&mut found, |(policy, _)| is_fallback(policy));
+        found
     }
+}
+
+/// Why a project's pod does not admit another pod, and the lines that would make it.
+fn closed_project(server: &Object, client: &Object) -> Option<(String, String)> {
+    let labels = &server.meta().labels;
+    let (project, service) = labels.get(MEMBER_OF).zip(labels.get("app"))?;
+    let namespace = &server.key().namespace;
+    let labels = &client.meta().labels;
+    let advice = match labels.get(MEMBER_OF).zip(labels.get("app")) {
+        Some((own, caller)) if own == project && client.key().namespace == *namespace => {
+            let fact = format!("The services {caller} and {service} have no network in common.");
+            return Some((fact, "Add a network of one to the `networks` of the other.".to_owned()));
+        }
+        Some((_, caller)) => format!(
+            "Add `networks: {{shared: {{external: true}}}}` to both Compose files, and `shared` to the `networks` of {caller} and {service}; a service without that key needs `networks: [default, shared]`."
+        ),
+        None => format!(
+            "Add `networks: {{shared: {{external: true}}}}` to its Compose file and `shared` to the `networks` of {service}, which are `[default]` without that key, and give the caller's pods the label `{}shared: external`.",
+            isolation::SHARED_NETWORK
+        ),
+    };
+    Some((format!("Project {project} in namespace {namespace} is closed to others."), advice))
 }
 
 /// Describes the rules that have the connection's port, or else those that have its peer.

@@ -1,7 +1,9 @@
 //! Rules about the requests that have really failed at the gateways.
 
+use std::collections::BTreeMap;
+
 use skiff_api::finding::Cause;
-use skiff_api::observation::{RouteFailures, RouteFault};
+use skiff_api::observation::{Limit, RouteFailures, RouteFault};
 use skiff_api::{Key, Kind};
 
 use crate::problem::{Grade, Problem};
@@ -17,7 +19,7 @@ const RECOVERY: u32 = 8;
 const fn is_failing(record: &RouteFailures) -> bool {
     let (least, one_in) = match record.last {
         // These blame the request.
-        RouteFault::Status(404 | 501 | 505) => return false,
+        RouteFault::Status(404 | 501 | 505) | RouteFault::Refused(_) => return false,
         // Clients cause such responses too, so the gateway reports them only if nearly all requests get them.
         RouteFault::Status(..=499) => (8, 2),
         RouteFault::Status(_) => (5, 2),
@@ -85,6 +87,46 @@ impl Classifier<'_> {
             problem.evidence.push(counts.clone());
         }
         found
+    }
+
+    /// Notes the requests that the limits of an Ingress have refused. That is their purpose, so it is no problem.
+    pub(super) fn note_refusals(&self, ingress: &Key) {
+        let mut sums = BTreeMap::<Limit, (u32, u64)>::new();
+        for (_, route) in &self.observed.route_failures {
+            if let RouteFault::Refused(limit) = route.last
+                && (&*route.namespace, &*route.ingress) == (&*ingress.namespace, &*ingress.name)
+                && self.purpose != Purpose::Forecast
+            {
+                let (count, age) = sums.entry(limit).or_insert((0, u64::MAX));
+                (*count, *age) =
+                    (count.saturating_add(route.failures), route.last_millis_ago.min(*age));
+            }
+        }
+        for (limit, (count, age)) in sums {
+            let (status, cause) = match limit {
+                Limit::Body => (413, "body limit"),
+                Limit::ResponseTime => (504, "response timeout"),
+                Limit::IdleTime => (408, "idle timeout"),
+                Limit::Rate => (429, "rate limit"),
+                Limit::Address => (403, "address list"),
+            };
+            let what = format!("the {cause} of Ingress {}", ingress.name);
+            let answers = format!(
+                "{status} to {count} request(s), the last one {} s ago. {}",
+                age / 1000,
+                limit.advice()
+            );
+            // Only these two have a default that a site may have outgrown.
+            if matches!(limit, Limit::Body | Limit::ResponseTime) {
+                let answers = answers.trim_end_matches('.');
+                let doubt = format!(
+                    "whether {what} is high enough, since the gateway has answered {answers}"
+                );
+                self.progress.borrow_mut().outcome.doubts.insert(doubt);
+            } else {
+                self.checked(format!("For {what}, the gateway has answered {answers}"));
+            }
+        }
     }
 
     /// A site that only scanners visit cannot be told from one that has lost its pages.
@@ -163,7 +205,9 @@ fn describe(
             format!(
                 "The response of {who} takes longer than the route's timeout, or than its clients wait."
             ),
-            format!("If it needs that long, raise gateway.skiff.io/response-timeout. {logs}"),
+            format!(
+                "If it needs that long, raise `response-timeout` in x-skiff, or gateway.skiff.io/response-timeout. {logs}"
+            ),
         ),
         RouteFault::Protocol => (
             format!(
@@ -181,7 +225,7 @@ fn describe(
             format!("The gateway has no address for Service {}.", record.service),
             "Check its externalName or endpoints, and: skiff gateway routes".to_owned(),
         ),
-        RouteFault::Configuration => (
+        RouteFault::Configuration | RouteFault::Refused(_) => (
             "The gateway cannot use the route's settings or passwords.".to_owned(),
             format!("See its Events: {}", command("describe", ingress)),
         ),

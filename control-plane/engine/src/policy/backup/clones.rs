@@ -8,8 +8,8 @@ use skiff_api::json::annotation;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_objects::{AnyObject as _, settings};
 
-pub use self::hosts::CloneHosts;
 pub(crate) use self::hosts::confine_ingress;
+pub use self::hosts::{CloneHosts, HOST_LABEL, LOGIN};
 pub use self::shared::{Shared, all_shared, shared};
 use crate::{Draft, State};
 

@@ -9,7 +9,7 @@ use http::header::{
     CONTENT_TYPE, HeaderName, HeaderValue, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use http::{Response, StatusCode};
-use skiff_api::observation::RouteFault;
+use skiff_api::observation::{Limit, RouteFault};
 
 use crate::route::Backend;
 use crate::serve::body::Reply;
@@ -47,8 +47,8 @@ pub(crate) enum LocalResponse {
     NoAccounts,
     /// The client exceeded the rate limit and should wait this long.
     Limited(Duration),
-    /// The request body exceeds the size limit.
-    TooLarge,
+    /// The request body has more than this number of bytes.
+    TooLarge(u64),
     /// The client aborted the request body or sent it too slowly.
     Body,
     /// The backend has no usable endpoint.
@@ -80,7 +80,7 @@ impl LocalResponse {
             Self::LoginBusy => (StatusCode::SERVICE_UNAVAILABLE, "too-many-logins"),
             Self::NoAccounts => (StatusCode::SERVICE_UNAVAILABLE, "no-passwords"),
             Self::Limited(_) => (StatusCode::TOO_MANY_REQUESTS, "rate-limited"),
-            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "body-too-large"),
+            Self::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, "body-too-large"),
             Self::Body => (StatusCode::REQUEST_TIMEOUT, "body-broke-off"),
             Self::Unavailable(_, error) => (StatusCode::SERVICE_UNAVAILABLE, error.reason()),
             Self::Unreachable(..) => (StatusCode::BAD_GATEWAY, "endpoint-unreachable"),
@@ -118,8 +118,34 @@ impl LocalResponse {
             | Self::Login(_)
             | Self::LoginBusy
             | Self::Limited(_)
-            | Self::TooLarge
+            | Self::TooLarge(_)
             | Self::Body
+            | Self::UpgradeBody => None,
+        }
+    }
+
+    /// The limit of the route that has caused it.
+    pub(super) const fn limit(&self) -> Option<Limit> {
+        match self {
+            Self::TooLarge(_) => Some(Limit::Body),
+            Self::TimedOut(_) => Some(Limit::ResponseTime),
+            Self::Body => Some(Limit::IdleTime),
+            Self::Limited(_) => Some(Limit::Rate),
+            Self::Source => Some(Limit::Address),
+            Self::Method
+            | Self::Host
+            | Self::Path
+            | Self::NoRoute
+            | Self::Redirect(_)
+            | Self::Moved(..)
+            | Self::AcmeChallenge(_)
+            | Self::Preflight
+            | Self::Login(_)
+            | Self::LoginBusy
+            | Self::NoAccounts
+            | Self::Unavailable(..)
+            | Self::Unreachable(..)
+            | Self::Upgrade(_)
             | Self::UpgradeBody => None,
         }
     }
@@ -142,7 +168,10 @@ impl LocalResponse {
             Self::LoginBusy => "Too many logins are in progress. Try again later.".to_owned(),
             Self::NoAccounts => "The gateway cannot read the basic auth Secret.".to_owned(),
             Self::Limited(_) => "Rate limit exceeded.".to_owned(),
-            Self::TooLarge => "The request body exceeds the size limit.".to_owned(),
+            Self::TooLarge(bytes) => format!(
+                "The request body exceeds the limit of {}.",
+                skiff_api::quantity::size(*bytes)
+            ),
             Self::Body => "The request body was incomplete or timed out.".to_owned(),
             Self::Unavailable(Some(backend), error) => format!("{backend}: {error}."),
             Self::Unavailable(None, error) => format!("The route has no backend: {error}."),
@@ -166,7 +195,10 @@ impl LocalResponse {
             *response.status_mut() = code;
             return response;
         }
-        let text = self.message() + "\n";
+        let advice = self
+            .limit()
+            .map(|limit| format!("\nThis is the answer of Skiff's gateway. {}", limit.advice()));
+        let text = self.message() + &advice.unwrap_or_default() + "\n";
         let length = text.len();
         let body = if is_head { Bytes::new() } else { text.into() };
         let mut response = Response::new(Reply::Generated(body));
@@ -201,7 +233,7 @@ impl LocalResponse {
             | Self::Preflight
             | Self::LoginBusy
             | Self::NoAccounts
-            | Self::TooLarge
+            | Self::TooLarge(_)
             | Self::Body
             | Self::Unavailable(..)
             | Self::Unreachable(..)

@@ -172,6 +172,9 @@ impl RequestRecord {
         if let Some(fault) = local.fault() {
             self.failed(fault);
         }
+        if let Some((limit, outcomes)) = local.limit().zip(self.outcomes()) {
+            outcomes.refused(limit, Instant::now());
+        }
         self.count(code);
     }
 

@@ -1,6 +1,6 @@
 //! Decides which clients the relay of host ports may serve. Pure.
 
-use super::{OwnPod, Peer, Policies, Ports, Rule};
+use super::{Direction, OwnPod, Peer, Policies, Ports, Rule};
 use crate::host_ports::{Clients, Forward, PortMapping};
 
 impl Policies {
@@ -26,15 +26,17 @@ impl Policies {
 
     /// The ranges that may reach a port; `None` if all may. Pods do not use the relay, so selectors allow nobody.
     fn clients(&self, pod: &OwnPod, port: &PortMapping) -> Option<Vec<Clients>> {
-        let selecting = self.selecting(&pod.key.namespace, &pod.labels);
-        let mut policies = selecting.filter_map(|(_, policy)| policy.ingress.as_ref()).peekable();
-        policies.peek()?;
+        let policies = self.in_force(&pod.key.namespace, &pod.labels, Direction::In);
+        if policies.is_empty() {
+            return None;
+        }
         let mut clients = Vec::new();
-        for rule in policies.flatten().filter(|rule| covers(rule, pod, port)) {
+        let rules = policies.into_iter().flat_map(|(_, rules)| rules);
+        for rule in rules.filter(|rule| covers(rule, pod, port)) {
             for peer in rule.peers.clone()? {
                 match peer {
                     Peer::Block { range, except } => clients.push(Clients { range, except }),
-                    Peer::Pods { .. } => {}
+                    Peer::Pods { .. } | Peer::Nodes => {}
                 }
             }
         }

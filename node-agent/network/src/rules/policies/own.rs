@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use skiff_api::Labels;
 
-use super::Policies;
+use super::{Direction, Policies};
 use crate::catalog::{Protocol, ServiceKey};
 use crate::host_ports::PortMapping;
 
@@ -62,6 +62,20 @@ impl Policies {
     #[must_use]
     pub fn restrict(&self, namespace: &str, labels: &Labels) -> bool {
         self.selecting(namespace, labels).next().is_some()
+    }
+
+    /// Whether any policy limits where such a pod may connect.
+    #[must_use]
+    pub fn restrict_egress(&self, namespace: &str, labels: &Labels) -> bool {
+        let mut selecting = self.selecting(namespace, labels);
+        selecting.any(|(_, policy)| !policy.is_fallback && policy.rules(Direction::Out).is_some())
+    }
+
+    /// The same view without those of this node's pods that a policy selects.
+    pub(in crate::rules) fn without_restricted_pods(&self) -> Self {
+        let is_free =
+            |(_, pod): &(Arc<str>, Arc<OwnPod>)| !self.restrict(&pod.key.namespace, &pod.labels);
+        Self { own: self.own.clone().into_iter().filter(is_free).collect(), ..self.clone() }
     }
 
     /// Whether this node's pods include the pod with this UID and address.

@@ -7,11 +7,11 @@ use std::hash::{Hash as _, Hasher as _};
 use skiff_api::LabelSelector;
 
 use super::own::PodView;
-use super::{Peer, Policies, Policy, Ports, Rule};
+use super::{Direction, Peer, Policies, Ports, Rule};
 use crate::catalog::{Cidr, Protocol, ServiceKey};
 use crate::rules::NodeView;
 use crate::rules::table::Fragment;
-use crate::rules::text::{EGRESS, INGRESS, is_name};
+use crate::rules::text::{EGRESS, INGRESS, NODES, is_name};
 
 /// Maximum length of the policy's name within a set name. nftables allows 255 characters in total.
 const NAME_MAX: usize = 150;
@@ -26,10 +26,7 @@ pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Fragment
             // A pod may always reach itself.
             let mut rules = vec![format!("{} {address} return", direction.peer())];
             let mut restricted = false;
-            for (name, policy) in policies.selecting(&pod.key.namespace, pod.labels) {
-                let Some(allowed) = direction.rules(policy) else {
-                    continue;
-                };
+            for (name, allowed) in policies.in_force(&pod.key.namespace, pod.labels, direction) {
                 restricted = true;
                 for (number, rule) in allowed.iter().enumerate() {
                     let at = RuleBuilder {
@@ -66,13 +63,6 @@ fn short(key: &ServiceKey) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// The direction of traffic, relative to the restricted pod.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Direction {
-    In,
-    Out,
-}
-
 impl Direction {
     fn as_str(self) -> &'static str {
         match self {
@@ -93,13 +83,6 @@ impl Direction {
         match self {
             Self::In => INGRESS,
             Self::Out => EGRESS,
-        }
-    }
-
-    fn rules(self, policy: &Policy) -> Option<&Vec<Rule>> {
-        match self {
-            Self::In => policy.ingress.as_ref(),
-            Self::Out => policy.egress.as_ref(),
         }
     }
 }
@@ -156,6 +139,7 @@ impl RuleBuilder<'_> {
         for peer in peers {
             match peer {
                 Peer::Pods { .. } => pods = true,
+                Peer::Nodes => conditions.push(format!("{side} @{NODES} ")),
                 Peer::Block { range, except } => conditions.extend(block(side, range, except)),
             }
         }
@@ -176,7 +160,7 @@ impl RuleBuilder<'_> {
         self.all_pods.iter().filter(move |pod| match &rule.peers {
             None => true,
             Some(peers) => peers.iter().any(|peer| match peer {
-                Peer::Block { .. } => false,
+                Peer::Block { .. } | Peer::Nodes => false,
                 Peer::Pods { namespaces, pods } => {
                     self.namespace(pod.key, namespaces.as_ref()) && pods.matches(pod.labels)
                 }
@@ -222,7 +206,7 @@ fn is_in_block(rule: &Rule, pod: &PodView<'_>) -> bool {
     let contains = |range: &Cidr| range.contains(pod.address.into());
     rule.peers.iter().flatten().any(|peer| match peer {
         Peer::Block { range, except } => contains(range) && !except.iter().any(contains),
-        Peer::Pods { .. } => false,
+        Peer::Pods { .. } | Peer::Nodes => false,
     })
 }
 

@@ -11,7 +11,7 @@ use skiff_api::k8s_openapi::api::networking::v1::{
 };
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1;
 use skiff_api::k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use skiff_api::{Kind, LabelSelector, Labels};
+use skiff_api::{Kind, LabelSelector, Labels, isolation};
 use skiff_client::Event;
 
 use super::{Peer, Pod, Policies, Policy, Ports, Rule};
@@ -168,6 +168,7 @@ fn policy(value: Value) -> Option<(ServiceKey, Arc<Policy>)> {
 
 fn parse_policy(value: Value) -> Result<Policy, String> {
     let wire: NetworkPolicy = crate::used::parse(value)?;
+    let annotations = wire.metadata.annotations.unwrap_or_default();
     let spec = wire.spec.ok_or("the NetworkPolicy has no spec")?;
     let types = spec.policy_types.unwrap_or_default();
     let egress = spec.egress.unwrap_or_default();
@@ -188,6 +189,7 @@ fn parse_policy(value: Value) -> Result<Policy, String> {
         selects: selector(Some(&spec.pod_selector.unwrap_or_default()))?,
         ingress: has_ingress.then_some(ingress?),
         egress: has_egress.then_some(egress?),
+        is_fallback: annotations.get(isolation::FALLBACK).is_some_and(|value| value == "true"),
     })
 }
 
@@ -195,12 +197,21 @@ fn rule(
     peers: Option<Vec<NetworkPolicyPeer>>,
     ports: Option<Vec<NetworkPolicyPort>>,
 ) -> Result<Rule, String> {
-    let peers: Vec<Peer> = peers.iter().flatten().map(peer).collect::<Result<_, _>>()?;
+    let has_nodes = peers.iter().flatten().any(matches_nodes);
+    let mut peers: Vec<Peer> = peers.iter().flatten().map(peer).collect::<Result<_, _>>()?;
+    if has_nodes {
+        peers.push(Peer::Nodes);
+    }
     let ports = ports.iter().flatten().map(port_range);
     Ok(Rule {
         peers: (!peers.is_empty()).then_some(peers),
         ports: ports.collect::<Result<_, _>>()?,
     })
+}
+
+fn matches_nodes(wire: &NetworkPolicyPeer) -> bool {
+    let labels = wire.namespace_selector.as_ref().and_then(|of| of.match_labels.as_ref());
+    labels.and_then(|labels| labels.get(isolation::NODES)).is_some_and(|value| value == "true")
 }
 
 fn peer(wire: &NetworkPolicyPeer) -> Result<Peer, String> {

@@ -272,3 +272,22 @@ fn the_relay_allows_what_the_policies_allow() {
         assert!(forward.allows("::1".parse().unwrap()), "{name}");
     }
 }
+
+#[test]
+fn a_fallback_policy_admits_nodes_and_yields_to_another_in_its_direction() {
+    use skiff_api::isolation::{FALLBACK, NODES};
+    let nodes = json!({"namespaceSelector": {"matchLabels": {NODES: "true"}}});
+    let fallback = json!({"metadata": {"name": "f", "namespace": "shop", "annotations": {FALLBACK: "true"}},
+        "spec": {"podSelector": {}, "ingress": [{"from": [nodes], "ports": [{"port": "web"}]}]}});
+    for (direction, admits_nodes) in [("Egress", true), ("Ingress", false)] {
+        let cart = json!({"matchLabels": {"app": "cart"}});
+        let mut policies = policies(json!({"podSelector": cart, "policyTypes": [direction]}));
+        policies.apply_policies(Event::Applied(fallback.clone()));
+        let admits = |address: &str| {
+            lines(&policies)
+                .contains(&format!("in/{address}: ip saddr @nodes tcp dport 8080 return"))
+        };
+        assert_eq!(admits("10.42.0.2"), admits_nodes, "{direction}");
+        assert!(admits("10.42.0.3"), "{direction}");
+    }
+}

@@ -63,7 +63,7 @@ async fn redirects_are_followed_on_the_same_host() {
         id: ContainerId("c".into()),
         ip: Some(IpAddr::from([127, 0, 0, 1])),
     };
-    let ends = "Probe terminated redirects, Response body: hi";
+    let ends = "Probe terminated redirects, at 302 Found";
     let cases = [
         ("an answer", "/ok", SuccessCriterion::Healthy, "good"),
         ("a failure", "/bad", SuccessCriterion::Healthy, "HTTP probe failed with statuscode: 500"),

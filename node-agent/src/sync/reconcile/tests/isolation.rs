@@ -63,17 +63,26 @@ async fn a_pod_starts_once_its_policies_are_enforced() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_pods_that_a_policy_selects_wait_and_not_for_ever() {
+async fn only_pods_that_a_policy_selects_wait_and_for_as_long_as_it_takes() {
     let rig = Rig::new(Images::All);
     rig.enforcement.policies.send_replace(policies().into());
     rig.apply(labelled("other"));
     rig.apply(labelled("web"));
     rig.until_status("other", "Running", |_| true).await;
     assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
-    rig.until_event(
-        "NetworkPolicyNotReady",
-        "the nftables rules for the pod are not installed yet",
-    )
-    .await;
+    rig.until_event("NetworkNotReady", "the nftables rules for the pod are not in effect").await;
+    rig.after(Duration::from_secs(60)).await;
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 1);
+    rig.enforce();
     rig.until_status("web", "Running", |_| true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_of_a_clone_waits_for_an_egress_policy() {
+    let rig = Rig::new(Images::All);
+    let mut pod = labelled("web");
+    pod["spec"]["priorityClassName"] = skiff_node_contract::compose::CLONE_CLASS.into();
+    rig.apply(pod);
+    rig.until_event("NetworkNotReady", "no NetworkPolicy limits its egress").await;
+    assert_eq!(rig.sim.calls(RuntimeOperation::StartContainer), 0);
 }

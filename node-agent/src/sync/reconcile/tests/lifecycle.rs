@@ -98,7 +98,7 @@ async fn a_redirect_that_is_not_followed_is_a_success_with_a_warning() {
     rig.apply(pod("web", json!([container])));
     rig.until_status("web", "Running", |status| status["containerStatuses"][0]["ready"] == true)
         .await;
-    let words = "Readiness probe warning: Probe terminated redirects, Response body: moved";
+    let words = "Readiness probe warning: Probe terminated redirects, at 302";
     let told = rig.until_event("ProbeWarning", words);
     tokio::time::timeout(Duration::from_secs(20), told).await.expect("an Event");
 }

@@ -67,3 +67,28 @@ fn a_bind_mount_of_version_0_3_keeps_its_data_from_another_checkout() {
         skiff rollback 1 --yes; same $(inside db 'cat /data/rows') row",
     );
 }
+
+#[test]
+fn a_project_of_version_0_3_is_closed_once_that_is_confirmed_and_stays_so() {
+    let mut developer = with_binary(&installed("release-0.3.0/skiff"), || {
+        let services = "services:
+  db: {<<: *base, networks: [back]}
+  api: {<<: *base, networks: [back, default]}
+  web: {<<: *base, x-skiff: {host: web.test, port: 80}}
+networks: {back: }";
+        let developer = with_nodes(1, &[BASE, services].concat());
+        identity::run(&developer, "skiff compose up; edit 1; skiff deploy -n other --name caller");
+        developer
+    });
+    upgrade(&mut developer);
+    identity::run(
+        &developer,
+        "call() { skiff exec -n other deploy/caller -- /busybox nc -w 2 web.default 80 </dev/null; }
+        closed() { soon get web.test; soon inside api 'timeout 2 wget -O- db'; fails '' inside web 'timeout 2 wget -O- db'; fails '' call; }
+        call; fails 'without naming services' skiff compose up web
+        fails 'deployment.apps/caller in other' skiff compose up; cat ~/output; call
+        skiff compose up --isolate; closed
+        says 'keeps today' skiff rollback 1 --dry-run; skiff rollback 1 --yes; closed
+        skiff compose up; closed",
+    );
+}

@@ -6,7 +6,7 @@ use serde_json::Value;
 use skiff_api::gateway::host_names;
 use skiff_api::k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use skiff_api::{Key, Kind, Status, json};
-use skiff_objects::{Ingress, IngressRule};
+use skiff_objects::{AnyObject as _, Ingress, IngressRule};
 
 use super::CLONE_OF;
 use crate::State;
@@ -16,10 +16,19 @@ use crate::policy::host_names::metadata;
 const HOST_ANNOTATIONS: [&str; 5] =
     ["acme", "cert-manager", "external-dns", "redirect", "server-alias"];
 
+/// Namespace annotation: the first label of a clone's host names. A clone with it has its own password.
+pub const HOST_LABEL: &str = "skiff.io/clone-host-label";
+/// The Secret with that password.
+pub const LOGIN: &str = "skiff-clone-auth";
+
 /// Derives the host names of one clone.
 #[derive(Clone, Debug)]
 pub struct CloneHosts {
-    namespace: String,
+    /// The first label of its names.
+    label: String,
+    /// Whether that is more than the namespace's name, and must stay unknown.
+    is_private: bool,
+    has_own_password: bool,
     /// The names that the clone owns. It keeps them as they are.
     own: BTreeSet<String>,
 }
@@ -27,8 +36,13 @@ pub struct CloneHosts {
 impl CloneHosts {
     /// For a clone that is yet to be created.
     #[must_use]
-    pub fn new(namespace: &str) -> Self {
-        Self { namespace: namespace.to_owned(), own: BTreeSet::new() }
+    pub fn new(namespace: &str, label: &str) -> Self {
+        Self {
+            label: label.to_owned(),
+            is_private: label != namespace,
+            has_own_password: true,
+            own: BTreeSet::new(),
+        }
     }
 
     /// `None` unless the Namespace is a clone.
@@ -38,11 +52,22 @@ impl CloneHosts {
         let name = namespace.name.clone()?;
         let mut record = host_names::record(namespace);
         record.retain(|_, ownership| ownership.owner == name);
-        Some(Self { namespace: name, own: record.into_keys().collect() })
+        let label = namespace.annotations.as_ref().and_then(|all| all.get(HOST_LABEL));
+        Some(Self {
+            has_own_password: label.is_some(),
+            own: record.into_keys().collect(),
+            ..Self::new(&name, label.unwrap_or(&name))
+        })
+    }
+
+    /// The Secret that takes the place of the original's passwords, which must not travel without TLS.
+    #[must_use]
+    pub fn login_secret(&self) -> Option<&'static str> {
+        self.has_own_password.then_some(LOGIN)
     }
 
     fn prefix(&self) -> String {
-        format!("{}.clone.", self.namespace)
+        format!("{}.clone.", self.label)
     }
 
     /// Whether a name has the form of those that [`Self::derive`] makes.
@@ -87,7 +112,26 @@ impl CloneHosts {
                 spec.remove("defaultBackend");
             }
         }
+        if Ingress::of(ingress).spec().rules().iter().any(|rule| self.is_derived(rule.host())) {
+            self.guard(ingress);
+        }
         derived
+    }
+
+    /// Gives an Ingress with derived names the clone's password, and no certificate that would publish them.
+    fn guard(&self, ingress: &mut Value) {
+        let annotations = ingress.metadata().annotations().iter();
+        for key in annotations.map(|(key, _)| key.to_owned()).collect::<Vec<_>>() {
+            let annotations = ingress.metadata_mut().annotations_mut();
+            let certifies = key.contains("acme") || key.contains("cert-manager");
+            if self.has_own_password && key.ends_with("/auth-secret") {
+                annotations.insert(&key, LOGIN);
+            } else if self.is_private && certifies
+                || self.has_own_password && key.ends_with("/auth-secret-type")
+            {
+                annotations.remove(&key);
+            }
+        }
     }
 
     /// Removes the annotations of an Ingress or a Service that refer to the original's host names.

@@ -67,8 +67,8 @@ fn is_tcp_timeout(error: &hyper::Error) -> bool {
 
 /// The error response to send if the client's request body was too large or incomplete.
 pub(super) fn client_error(progress: &Progress) -> Option<LocalResponse> {
-    if progress.is_too_large() {
-        return Some(LocalResponse::TooLarge);
+    if let Some(most) = progress.exceeded_limit() {
+        return Some(LocalResponse::TooLarge(most));
     }
     progress.is_broken().then_some(LocalResponse::Body)
 }
