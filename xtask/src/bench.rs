@@ -93,7 +93,7 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"network") {
         needs.extend([Need::Nodes, Need::WireguardGo]);
     }
-    if all || names.contains(&"deploy") || names.contains(&"busy") {
+    if all || ["deploy", "busy", "policies"].iter().any(|name| names.contains(name)) {
         needs.extend([Need::Nodes, Need::Buildx, Need::DockerCompose]);
     }
     if all || names.contains(&"streams") {

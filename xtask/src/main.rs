@@ -63,7 +63,7 @@ usage: cargo xtask COMMAND
   check            check formatting, lints, dependency rules and tidy rules; changes no files
   fix              apply the automatic fixes of clippy and rustfmt
   bench [NAME]…    boot, memory, churn, api, api3, roles, pods, deploy, rollout, outage, services, gateway, failover,
-                   streams, volume, slowdisk, journal, plan, network, schedule, scale, fairness (all, if none is named);
+                   streams, volume, slowdisk, journal, plan, network, policies, schedule, scale, fairness (all, if none is named);
                    baseline, deploy and status compare with the build --binary FILE; --nodes N of scale (5000);
                    --json FILE, --kills N of failover (30),
                    --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway and volume (5),

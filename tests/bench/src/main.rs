@@ -25,6 +25,7 @@ mod options;
 mod outage;
 mod peers;
 mod pods;
+mod policies;
 mod relay;
 mod report;
 mod restore;
@@ -60,7 +61,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 38] = [
+const BENCHES: [Bench; 39] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -84,6 +85,7 @@ const BENCHES: [Bench; 38] = [
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),
+    bench("policies", |options| policies::rows(options.rounds)),
     bench("network", |options| network::rows(options.rounds)),
     bench("streams", |options| streams::rows(options.megabytes)),
     Bench {
