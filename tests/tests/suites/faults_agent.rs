@@ -90,7 +90,11 @@ fn hooks_run_at_their_time_and_failures_are_reported() {
     create("clumsy", json!({"postStart": failing}));
     waiting_for(&cluster, "clumsy", "PostStartHookError");
     let message = event(&cluster, "clumsy", "FailedPostStartHook");
-    assert!(message.contains("cannot begin"), "{message}");
+    assert!(message.contains("exited with 4") && !message.contains("cannot begin"), "{message}");
+    wait::until("`why` quotes the hook", PODS_MAX, || {
+        let said = cluster.skiff("why pod/clumsy").out;
+        said.contains("It prints: cannot begin").then_some(()).ok_or(said)
+    });
 
     create("rude", json!({"preStop": shell("echo no manners; exit 3")}));
     let patient = shell("until test -e /marks/go; do sleep 0.1; done");
@@ -115,7 +119,7 @@ fn hooks_run_at_their_time_and_failures_are_reported() {
     assert_eq!(mark("polite"), "asked\ntold\n", "first the hook, then the signal");
     assert_eq!(mark("rude"), "told\n", "a hook that fails changes nothing");
     let message = event(&cluster, "rude", "FailedPreStopHook");
-    assert!(message.contains("no manners"), "{message}");
+    assert!(message.contains("exited with 3"), "{message}");
 }
 
 #[test]
