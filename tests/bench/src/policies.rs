@@ -69,10 +69,10 @@ fn deploy() -> Developer {
     developer.ok(&format!(
         r#"echo 'services:
   client: {{image: {BUSYBOX}}}
-  site: {{image: {BUSYBOX}, command: "sh -c \"echo >/index.html; httpd -f -p 8080 & sleep 20; kill $$!; sleep 9999\"", x-skiff: {{host: site.test, port: 8080}}}}' >compose.yaml
+  site: {{image: {BUSYBOX}, command: "sh -c \"echo >/index.html; httpd -f -p 8080 & sleep 20; kill $$!; wait; sleep 9999\"", x-skiff: {{host: site.test, port: 8080}}}}' >compose.yaml
         skiff cordon n1; skiff compose up client; skiff uncordon n1; skiff cordon n0; skiff compose up site
         for other in $(seq {OTHERS}); do skiff compose up client -n other-$other; done
-        while skiff compose exec site busybox pidof httpd; do sleep 1; done"#
+        for _ in $(seq 30); do skiff compose exec site busybox pidof httpd || break; sleep 1; done"#
     ));
     developer
 }
