@@ -136,6 +136,7 @@ pub struct Service {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<Arc<str>>,
     /// The networks of several Compose projects on which its names resolve too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<String>,
     /// The addresses of a Compose service's replicas, from [`skiff_api::replicas::ADDRESSES`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
