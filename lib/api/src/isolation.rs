@@ -16,6 +16,10 @@ pub const FALLBACK: &str = "network.skiff.io/fallback";
 /// A peer whose `namespaceSelector` matches by this label, with the value `true`, also matches the cluster's nodes.
 pub const NODES: &str = "network.skiff.io/nodes";
 
+/// The `ipBlock` that a rule with that peer ignores. It admits the gateways where the peer is unknown: on Kubernetes, and on
+/// a node that an upgrade has not reached or has left again.
+pub const INSTEAD_OF_NODES: &str = "0.0.0.0/0";
+
 /// Whether a label decides who reaches a pod.
 #[must_use]
 pub fn is_network_label(key: &str) -> bool {

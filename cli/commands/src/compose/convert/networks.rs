@@ -68,9 +68,14 @@ impl Networks {
             }
             fields.ignore(&["attachable", "labels"]);
             fields.finish();
-            let sharing = if is_external { Some(EXTERNAL) } else { name.as_ref().map(|_| NAMED) };
-            // A clone must neither answer to its original's names, nor find the services that its original uses.
-            let sharing = sharing.filter(|_| context.target.clone.is_none());
+            let sharing = if context.target.clone.is_some() {
+                // A clone must neither answer to its original's names, nor find the services that its original uses.
+                None
+            } else if is_external {
+                Some(EXTERNAL)
+            } else {
+                name.as_ref().map(|_| NAMED)
+            };
             let docker_name =
                 name.unwrap_or_else(|| if is_external { key.clone() } else { prefixed(&key) });
             defined.insert(key, Network { docker_name, is_internal, sharing });
@@ -178,7 +183,7 @@ impl Networks {
         ports: &[Port],
         routed: Option<Value>,
     ) -> Option<Value> {
-        let nodes = json!([{"namespaceSelector": {"matchLabels": {NODES: "true"}}}]);
+        let nodes = json!([{"namespaceSelector": {"matchLabels": {NODES: "true"}}}, {"ipBlock": {"cidr": isolation::INSTEAD_OF_NODES}}]);
         let for_gateways =
             |port| json!({"from": nodes, "ports": [{"port": port, "protocol": "TCP"}]});
         let mut rules: Vec<_> = routed.map(for_gateways).into_iter().collect();

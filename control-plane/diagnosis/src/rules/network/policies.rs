@@ -59,6 +59,15 @@ fn is_for_nodes(peer: &NetworkPolicyPeer) -> bool {
     peer.namespace_selector().match_labels().get(NODES) == Some("true")
 }
 
+/// A policy's spec without the peers that the agents ignore.
+fn enforced_spec(policy: &Object) -> Value {
+    let mut spec = policy.parse_spec::<NetworkPolicySpec>();
+    for rule in spec.ingress_mut().iter_mut().filter(|rule| rule.from().iter().any(is_for_nodes)) {
+        rule.retain_from(|peer| peer.ip_block().cidr() != isolation::INSTEAD_OF_NODES);
+    }
+    spec.0
+}
+
 fn is_fallback(policy: &Object) -> bool {
     settings::FALLBACK.given(&policy.to_value()) == Some(true)
 }
@@ -352,7 +361,7 @@ impl Classifier<'_> {
         let mut found = self
             .list(Kind::NetworkPolicy, &subject.key().namespace)
             .into_iter()
-            .map(|policy| (policy, policy.parse_spec::<NetworkPolicySpec>().0))
+            .map(|policy| (policy, enforced_spec(policy)))
             .filter(|(_, spec)| {
                 let spec = NetworkPolicySpec::of(spec);
                 spec.policy_types().contains(kind)
@@ -376,7 +385,7 @@ fn closed_project(server: &Object, client: &Object) -> Option<(String, String)> 
             return Some((fact, "Add a network of one to the `networks` of the other.".to_owned()));
         }
         Some((_, caller)) => format!(
-            "Add `networks: {{shared: {{external: true}}}}` to both Compose files, and `shared` to the `networks` of {caller} and {service}; a service without that key needs `networks: [default, shared]`."
+            "Add `networks: {{shared: {{external: true}}}}` to both Compose files, and `shared` to the `networks` of {caller} and {service}; a service without that key needs `networks: [default, shared]`. Or deploy both into one namespace other than default."
         ),
         None => format!(
             "Add `networks: {{shared: {{external: true}}}}` to its Compose file and `shared` to the `networks` of {service}, which are `[default]` without that key, and give the caller's pods the label `{}shared: external`.",

@@ -198,7 +198,16 @@ fn rule(
     ports: Option<Vec<NetworkPolicyPort>>,
 ) -> Result<Rule, String> {
     let has_nodes = peers.iter().flatten().any(matches_nodes);
-    let mut peers: Vec<Peer> = peers.iter().flatten().map(peer).collect::<Result<_, _>>()?;
+    let is_ignored = |peer: &NetworkPolicyPeer| {
+        has_nodes
+            && peer.ip_block.as_ref().is_some_and(|block| block.cidr == isolation::INSTEAD_OF_NODES)
+    };
+    let mut peers: Vec<Peer> = peers
+        .iter()
+        .flatten()
+        .filter(|peer| !is_ignored(peer))
+        .map(peer)
+        .collect::<Result<_, _>>()?;
     if has_nodes {
         peers.push(Peer::Nodes);
     }

@@ -278,7 +278,7 @@ fn a_fallback_policy_admits_nodes_and_yields_to_another_in_its_direction() {
     use skiff_api::isolation::{FALLBACK, NODES};
     let nodes = json!({"namespaceSelector": {"matchLabels": {NODES: "true"}}});
     let fallback = json!({"metadata": {"name": "f", "namespace": "shop", "annotations": {FALLBACK: "true"}},
-        "spec": {"podSelector": {}, "ingress": [{"from": [nodes], "ports": [{"port": "web"}]}]}});
+        "spec": {"podSelector": {}, "ingress": [{"from": [nodes, {"ipBlock": {"cidr": "0.0.0.0/0"}}], "ports": [{"port": "web"}]}]}});
     for (direction, admits_nodes) in [("Egress", true), ("Ingress", false)] {
         let cart = json!({"matchLabels": {"app": "cart"}});
         let mut policies = policies(json!({"podSelector": cart, "policyTypes": [direction]}));
@@ -289,5 +289,6 @@ fn a_fallback_policy_admits_nodes_and_yields_to_another_in_its_direction() {
         };
         assert_eq!(admits("10.42.0.2"), admits_nodes, "{direction}");
         assert!(admits("10.42.0.3"), "{direction}");
+        assert!(!format!("{:?}", lines(&policies)).contains("0.0.0.0/0"));
     }
 }

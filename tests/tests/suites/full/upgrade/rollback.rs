@@ -31,7 +31,7 @@ fn version_0_3_is_upgraded_and_rolled_back_with_no_failed_request_or_lost_write(
     let ask = format!("curl -fsS -H 'Host: {PROJECT_HOST}' localhost");
     assert_eq!(site.shell(0, &ask), "again");
     let read = "skiff exec deployment/store -- cat /data/words";
-    assert_eq!(site.shell(0, read), "first\nagain");
+    assert_eq!(site.shell(0, read), "first\nfirst\nagain");
 }
 
 /// Deploys a Compose project, and adds its site to the load.
@@ -64,9 +64,17 @@ fn upgrade_and_roll_back() -> Site {
     let database = start_database(&site);
     let load = Load::light(std::slice::from_ref(&database));
     let traffic = traffic_with_a_project(&site);
-    let before = containers(&site);
 
     for (command, build) in [("skiff upgrade skiff", &new), ("skiff upgrade --rollback", &old)] {
+        if build == &old {
+            // The earlier agents must then let the gateways into a closed project.
+            site.shell(0, "WORD=first skiff compose up --isolate");
+            wait::until("the former pods are gone", postgres::UP_MAX, || {
+                let pods = site.shell(0, "skiff get pods -l '!compose.skiff.io/member-of' -o name");
+                (pods == "pod/db-0").then_some(()).ok_or(pods)
+            });
+        }
+        let before = containers(&site);
         thread::scope(|scope| {
             let running = scope.spawn(|| site.shell(0, command));
             while !running.is_finished() {
