@@ -30,11 +30,16 @@ impl DockerRuntime {
         {
             let start = output.get(..OUTPUT_BYTES_MAX).unwrap_or(output);
             let mut all = self.failed_commands.lock().unwrap_or_else(PoisonError::into_inner);
+            let failed = (id.clone(), String::from_utf8_lossy(start).trim().to_owned());
+            // A pod that stops takes the output of its last hook with it.
+            if !all.contains(&failed) {
+                tracing::info!(container = %id.0, code, output = failed.1, "a probe or a hook has failed");
+            }
             all.retain(|(other, _)| other != id);
             if all.len() == OUTPUTS_MAX {
                 all.pop_front();
             }
-            all.push_back((id.clone(), String::from_utf8_lossy(start).trim().to_owned()));
+            all.push_back(failed);
         }
         Ok(outcome)
     }

@@ -26,10 +26,9 @@ pub(super) async fn run(
     match outcome.map_err(|error| classify_error(&error))? {
         ExecOutcome::Exited { code: 0, .. } => Ok(HandlerSuccess::Good),
         // The command and its output may have a password, and more users read Events than logs.
-        ExecOutcome::Exited { code, .. } => Err(HandlerError::Failed(
-            ProbeFault::Exit(code),
-            format!("command exited with {code}; `skiff why` shows its output"),
-        )),
+        ExecOutcome::Exited { code, .. } => {
+            Err(HandlerError::Failed(ProbeFault::Exit(code), format!("command exited with {code}")))
+        }
         ExecOutcome::TimedOut => Err(HandlerError::Failed(
             ProbeFault::Timeout,
             format!("command timed out after {}s", limit.as_secs()),

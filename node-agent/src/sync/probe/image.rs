@@ -31,7 +31,9 @@ impl Prober {
         let variables = loop {
             match self.target.runtime.facts(&self.target.id).await {
                 Ok(facts) => break facts.unwrap_or_default().env,
-                Err(error) => tracing::debug!(%error, "cannot read a container's variables"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read the variables of a health check; will retry")
+                }
             }
             tokio::time::sleep(RETRY_DELAY).await;
         };

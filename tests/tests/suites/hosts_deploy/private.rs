@@ -24,6 +24,7 @@ fn a_reader_without_logs_finds_no_password() {
   migrated:
     <<: *base
     environment: {TOKEN: planted-6}
+    labels: {login: "ann:${KEY}"}
     pre_start: [{command: [sh, -c, "echo $$TOKEN; exit ${CODE:-0}"]}]
 secrets: {key: {environment: KEY}}"#;
     let developer = with_nodes(1, &[BASE, services].concat());

@@ -69,7 +69,7 @@ fn pre_stop(service: &mut Fields<'_>, secrecy: &Secrecy) -> Option<Vec<String>> 
     if words.is_empty() || has_options || hooks.next().is_some() {
         hook.error("must be one hook with only a command; join the steps with `sh -c`");
     }
-    if words.iter().any(|word| secrecy.is_in(word)) {
+    if secrecy.is_in_command(&words) {
         hook.error(
             "would show its password; read that from the environment, with `sh -c` and $$NAME",
         );

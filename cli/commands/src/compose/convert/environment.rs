@@ -99,7 +99,11 @@ fn read_file(item: &Item<'_>, context: &Context<'_>, outer: Lookup<'_>, read: &m
 
 /// Converts Compose `labels` and `annotations` to pod annotations. Labels do not become pod labels, because Kubernetes
 /// restricts label values.
-pub(super) fn annotations(service: &mut Fields<'_>, context: &Context<'_>) -> Map<String, Value> {
+pub(super) fn annotations(
+    service: &mut Fields<'_>,
+    context: &Context<'_>,
+    secrecy: &Secrecy,
+) -> Map<String, Value> {
     let mut all = Variables::new();
     for item in service.take_items("label_file") {
         read_file(&item, context, &|_| None, &mut all);
@@ -114,7 +118,12 @@ pub(super) fn annotations(service: &mut Fields<'_>, context: &Context<'_>) -> Ma
             labels.warn(format!("{proxy} labels have no effect; create an Ingress instead"));
         }
     }
-    all.retain(|name, _| {
+    all.retain(|name, value| {
+        let mut variables = context.variables.iter();
+        if variables.any(|(variable, secret)| secrecy.is_credential_in(variable, secret, value)) {
+            labels.warn(format!("{name} is left out, because it would show a password"));
+            return false;
+        }
         let is_valid = match name.split_once('/') {
             Some((prefix, name)) => text::is_domain(prefix) && text::is_label(name),
             None => text::is_label(name),

@@ -68,6 +68,20 @@ impl Secrecy {
         self.hidden.insert(name, value);
     }
 
+    /// Whether a variable is a credential, and a text has its value.
+    pub(super) fn is_credential_in(&self, name: &str, value: &str, text: &str) -> bool {
+        self.is_on
+            && value.len() >= KNOWN_BYTES_MIN
+            && text.contains(value)
+            && is_credential(name, value)
+    }
+
+    /// Whether a command has a credential, or a flag for a password with a value.
+    pub(super) fn is_in_command(&self, words: &[String]) -> bool {
+        words.iter().any(|word| self.is_in(word))
+            || self.is_on && credentials::passwords(words).contains(&true)
+    }
+
     /// For each word of a command, whether it has a credential, or seems to.
     fn suspects(&self, words: &[String]) -> Vec<bool> {
         let is_known = |word: &str| self.known.iter().any(|value| word.contains(value));

@@ -127,7 +127,10 @@ impl Template {
         let name = draft.name.as_str();
         let mut meta = ObjectBuilder::default();
         meta.set("labels", shared.networks.labels(name)).put_in("labels", "app", name);
-        meta.set("annotations", environment::annotations(&mut draft.fields, context));
+        meta.set(
+            "annotations",
+            environment::annotations(&mut draft.fields, context, &draft.secrecy),
+        );
         meta.put_in("annotations", ANNOTATION, json!(self.options).to_string());
         let image = context.target.images.get(name).cloned().unwrap_or_default();
         if let Some(digest) = image.digest {

@@ -13,7 +13,7 @@ fn objects(file: &str, clone: Option<CloneHosts>) -> Vec<Value> {
 
 #[test]
 fn only_routed_ports_admit_the_nodes_and_only_public_ones_anyone() {
-    let nodes = |port: Value| json!([{"from": [{"namespaceSelector": {"matchLabels": {NODES: "true"}}}], "ports": [{"port": port, "protocol": "TCP"}]}]);
+    let nodes = |port: Value| json!([{"from": [{"namespaceSelector": {"matchLabels": {NODES: "true"}}}, {"ipBlock": {"cidr": "0.0.0.0/0"}}], "ports": [{"port": port, "protocol": "TCP"}]}]);
     for (fields, expected) in [
         ("expose: [80]", Value::Null),
         ("ports: ['127.0.0.1:81:80', '[::1]:81:80']", Value::Null),
