@@ -52,9 +52,10 @@ impl Claim {
     pub(super) async fn move_copy(&self, node: &str, from: Option<&str>) -> Result<(), CliError> {
         let (node, from) = (node_name(node), from.map(node_name));
         let to = node.clone();
-        self.operate(Operation::Move { to, from }).await?;
+        self.operate(Operation::Move { to, from: from.clone() }).await?;
         let record = self.wait(|record| record.moving_to.as_ref() != Some(&node)).await?;
-        if record.state(&node) == CopyState::InSync {
+        let has_stayed = from.is_some_and(|from| record.copies.contains_key(&from));
+        if record.state(&node) == CopyState::InSync && !has_stayed {
             self.print_copies(&record)
         } else {
             Err(self.failure(&format!("no copy was moved to {node}")))

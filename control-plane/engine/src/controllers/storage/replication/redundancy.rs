@@ -69,6 +69,16 @@ impl Volume<'_> {
     }
 
     fn continue_move(&mut self, nodes: &Nodes<'_>, to: &str) -> Option<Placement> {
+        // A failover may have brought the pod there. A move that waited for it would hold up every rebuild.
+        if let Some(from) = self.record.moving_from.clone()
+            && self.is_used_on(&from)
+        {
+            (self.record.moving_to, self.record.moving_from) = (None, None);
+            let message =
+                format!("The copy on {from} stays, because a pod there now uses the claim");
+            self.events.push((Severity::Warning, "MoveFailed", message));
+            return None;
+        }
         let failure = match self.record.copies.get(to) {
             Some(copy) if !self.is_viable(to) => Some(format!("the copy there {copy}")),
             Some(copy) if copy.state != CopyState::InSync => return None,

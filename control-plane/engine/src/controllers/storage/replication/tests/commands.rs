@@ -182,6 +182,23 @@ fn a_move_keeps_both_copies_until_the_third_is_in_sync() {
 }
 
 #[test]
+fn a_move_fails_if_a_failover_brings_the_pod_to_the_copy_that_should_go() {
+    let mut site = Site::running();
+    site.is_slow = true;
+    site.operate("c", &move_to("n3", Some("n2"))).unwrap();
+    site.run(2);
+    site.off.insert("n1");
+    site.run(10);
+    assert_eq!(site.pods(), ["n2"]);
+    site.is_slow = false;
+    site.power_on("n1");
+    site.run(20);
+    assert_eq!(site.record("c").moving_to, None);
+    assert_eq!(site.record("c").copies.len(), 2);
+    assert!(site.world.event_messages("MoveFailed").concat().contains("n2 stays"));
+}
+
+#[test]
 fn a_volume_grows_once_both_nodes_have_room() {
     let mut site = Site::running();
     site.node("n2").free_bytes = Some(1 << 29);
