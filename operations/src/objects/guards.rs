@@ -179,10 +179,10 @@ pub fn member_of(workload: &Value) -> Option<&str> {
 /// Also changes the applied manifest, so that the next `up` still tells the file's settings from those made by hand.
 fn change_with_manifest(object: &mut Value, today: &Value, copy: fn(&Value, &mut Value)) {
     copy(today, object);
-    let (before, today) = (applied(object), applied(today));
+    let before = applied(object);
     let mut manifest = before.clone();
     if manifest.is_object() {
-        copy(&today, &mut manifest);
+        copy(&applied(today), &mut manifest);
     }
     if manifest != before {
         object

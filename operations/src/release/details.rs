@@ -65,7 +65,9 @@ impl Details {
                     *field = text;
                 }
             }
-            if let Some(command) = own.migrate.filter(|_| release.migrate == HIDDEN) {
+            if let Some(command) = own.migrate
+                && release.migrate == HIDDEN
+            {
                 release.migrate = command;
             }
         }

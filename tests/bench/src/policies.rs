@@ -24,11 +24,14 @@ const OTHERS: usize = 10;
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let developer = deploy();
     let world = &developer.world;
-    let (client, site) = (world.pod("default", "client"), world.pod("default", "site"));
+    let client = world.pod("default", "client");
+    let site = world.pod("default", "site");
     let listener = netns::inside(&site.namespace(), || TcpListener::bind("0.0.0.0:8080"));
     thread::spawn(move || serve(&listener.expect("listen in the pod")));
-    let (in_pod, on_node) = (client.namespace(), world.hosts().namespace_file(0));
-    let (direct, gateway) = (format!("{}:8080", site.address), "127.0.0.1:80");
+    let in_pod = client.namespace();
+    let on_node = world.hosts().namespace_file(0);
+    let direct = format!("{}:8080", site.address);
+    let gateway = "127.0.0.1:80";
     let paths = [
         ("Between services, one connection", &in_pod, &*direct, true),
         ("Between services, a connection for each request", &in_pod, &*direct, false),

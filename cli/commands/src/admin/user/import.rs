@@ -146,8 +146,10 @@ fn read(source: impl Read, path: &Path) -> Result<(Document, Kubeconfig), CliErr
     let mut bytes = Vec::new();
     let mut limited = source.take(BYTES_MAX);
     limited.read_to_end(&mut bytes).map_err(CliError::file("read", path))?;
-    let text = manifest::to_text(bytes).filter(|_| limited.limit() > 0);
-    let text = text.ok_or_else(|| Refusal::NoText(name.clone()))?;
+    if limited.limit() == 0 {
+        return Err(Refusal::NoText(name).into());
+    }
+    let text = manifest::to_text(bytes).ok_or_else(|| Refusal::NoText(name.clone()))?;
     let checked = Kubeconfig::parse(&text, path)?;
     let document = Option::deserialize(manifest::parse_value(&name, &text)?);
     let document =

@@ -68,8 +68,10 @@ impl Guard {
 
     /// The Secret with its passwords.
     pub(super) fn secret(&self, service: &str) -> Option<Value> {
-        let name = self.secret.as_ref().filter(|_| !self.logins.is_empty())?;
-        let mut secret = logins::secret(name, &self.logins);
+        if self.logins.is_empty() {
+            return None;
+        }
+        let mut secret = logins::secret(self.secret.as_ref()?, &self.logins);
         secret.metadata_mut().labels_mut().insert("app", service);
         Some(secret)
     }

@@ -191,8 +191,13 @@ impl Route {
 
     /// The port at which the gateways are admitted. Without a host name, `port` admits them for an Ingress of the user.
     pub(super) fn gateway_port(&self) -> Option<Value> {
-        let named = || self.port.filter(|_| self.is_port_named).map(Value::from);
-        self.published().map(|_| HTTP.into()).or_else(named)
+        if self.published().is_some() {
+            Some(HTTP.into())
+        } else if self.is_port_named {
+            self.port.map(Value::from)
+        } else {
+            None
+        }
     }
 
     /// Names the port among those of a container.

@@ -70,7 +70,8 @@ pub(super) async fn check_others(
 
 /// Names the owner of an object that is in the way. It never advises deleting that, since it may be a database.
 fn clash(project: &Project, what: &str, found: &Value) -> CliError {
-    let (name, namespace) = (&project.id.name, json::namespace(found));
+    let name = &project.id.name;
+    let namespace = json::namespace(found);
     let helm = json::annotation(found, "meta.helm.sh/release-name");
     let (owner, same) = match marks::label(found, marks::LABEL) {
         Some(owner) if project.has_file() => (

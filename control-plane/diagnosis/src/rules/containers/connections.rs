@@ -137,7 +137,8 @@ impl<'a> Container<'a> {
         if problem.cause != Cause::BlockedByNetworkPolicy || !is_in_project {
             return Some(problem);
         }
-        let (summary, fix) = (&problem.summary, problem.fix.trim_end_matches('.'));
+        let summary = &problem.summary;
+        let fix = problem.fix.trim_end_matches('.');
         let doubt = format!(
             "whether {} needs an address in its settings that is closed to it: {summary} {fix}",
             self.name
@@ -236,7 +237,8 @@ impl<'a> Container<'a> {
     /// The policy that keeps the container from a Compose service, which is reached at every port, listed or not.
     fn closed_port(&self, address: &Address, service: &Object) -> Option<Problem> {
         skiff_engine::policy::network::replica_count(&service.parse())?;
-        let (rules, object) = (self.pod.rules, self.pod.object);
+        let rules = self.pod.rules;
+        let object = self.pod.object;
         let target =
             rules.pods_behind(service).into_iter().find(|pod| pod.key() != object.key())?;
         let listed = || service.parse::<Service>().spec().ports().first()?.port().try_into().ok();

@@ -79,14 +79,17 @@ impl<'a> Container<'a> {
 
     /// The Compose service that has a name, in the pod's namespace or on one of its shared networks.
     fn service_with_name(&self, host: &str) -> Option<&'a Object> {
-        let (rules, pod) = (self.pod.rules, self.pod.object);
+        let rules = self.pod.rules;
+        let pod = self.pod.object;
         let labels = &pod.meta().labels;
         let has_name = |service: &&Object| {
             let value = service.parse::<skiff_objects::Service>();
             let aliases = value.metadata().annotations().text(ALIASES);
             *service.key().name == *host || aliases.split(',').any(|alias| alias == host)
         };
-        labels.get(MEMBER_OF).filter(|_| !host.is_empty() && !self.has_alias(host))?;
+        if labels.get(MEMBER_OF).is_none() || host.is_empty() || self.has_alias(host) {
+            return None;
+        }
         let is_shared = |service: &&Object| {
             let mut keys = service.meta().labels.iter().map(|(key, _)| key);
             keys.any(|key| key.starts_with(SHARED_NETWORK) && labels.get(key).is_some())
