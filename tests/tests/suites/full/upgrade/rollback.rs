@@ -70,8 +70,9 @@ fn upgrade_and_roll_back() -> Site {
             // The earlier agents must then let the gateways into a closed project.
             site.shell(0, "WORD=first skiff compose up --isolate");
             wait::until("the former pods are gone", postgres::UP_MAX, || {
-                let pods = site.shell(0, "skiff get pods -l '!compose.skiff.io/member-of' -o name");
-                (pods == "pod/db-0").then_some(()).ok_or(pods)
+                let former = "app in (page,store),!compose.skiff.io/member-of";
+                let pods = site.shell(0, &format!("skiff get pods -l '{former}' -o name"));
+                pods.is_empty().then_some(()).ok_or(pods)
             });
         }
         let before = containers(&site);
