@@ -23,6 +23,9 @@ pub const CLONE_CLASS: &str = "skiff-clone";
 /// Maximum length of a host name in the kernel.
 pub const HOSTNAME_MAX: usize = 64;
 
+/// A service's container that has run for this long restarts without a back-off, as under Docker.
+pub const RECOVERED: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// The settings of a pod. Those of a container apply to the first of `spec.containers`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

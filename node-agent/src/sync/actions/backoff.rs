@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use skiff_api::Millis;
+use skiff_node_contract::compose;
 
 use crate::pod::observed::ObservedPod;
 use crate::pod::transient::{BACKOFF_FIRST, BACKOFF_MAX, doubled, due};
@@ -62,6 +63,9 @@ pub fn restart_due(
         ContainerState::Created | ContainerState::Running { .. } => None,
     });
     let ran = finished_at.since(started_at);
+    if ran >= compose::RECOVERED && compose::service_name(&pod.wire).is_some() {
+        return None;
+    }
     let pause = pause(latest.container.attempt, ran, waited.unwrap_or_default());
     (!pause.is_zero()).then(|| (pause, due(finished_at, pause, now)))
 }

@@ -5,9 +5,11 @@ use std::time::Duration;
 use skiff_api::Millis;
 use skiff_api::fault::{Fault, ProbeKind};
 use skiff_api::finding::{Cause, Finding};
+use skiff_api::isolation::MEMBER_OF;
 use skiff_api::replicas::UNTIL_SUCCESS;
 use skiff_engine::object::timestamp;
-use skiff_objects::{ContainerStateTerminated, Event};
+use skiff_node_contract::compose;
+use skiff_objects::{ContainerStateTerminated, Event, Parse as _};
 
 use super::{Container, conclude, with_output};
 use crate::observe::Run;
@@ -111,6 +113,13 @@ impl Container<'_> {
         let Some((start, end)) = self.running_since().zip(exit.finished_at()) else {
             return false;
         };
+        // A Compose service gets none after such a run, however often it has crashed.
+        let pod = self.pod.object;
+        let is_service = pod.meta().labels.get(MEMBER_OF).is_some()
+            || pod.annotation(compose::ANNOTATION).is_some();
+        if is_service && duration_of(exit) >= compose::RECOVERED {
+            return false;
+        }
         let announced = self.events().find(|event| event.reason() == BACK_OFF);
         if start.since(end) < BACKOFF_MIN {
             // The removal of an exited container ends its back-off early.
