@@ -107,11 +107,20 @@ async fn assignment(
     let name = who.node().unwrap_or_default();
     let node = state.get(&Key::cluster(Kind::Node, name));
     let services = node.into_iter().flat_map(|node| standby::services(&state, node));
-    let standby = services.map(|service| Standby {
-        logins: service.logins.iter().filter_map(|key| login(&state, key)).collect(),
+    let logins = |keys: &[Key]| keys.iter().filter_map(|key| login(&state, key)).collect();
+    let services = services.map(|service| Standby {
+        logins: logins(&service.logins),
         recent: service.recent,
         older: service.older,
+        ..Standby::default()
     });
+    let successors = standby::successors(&state, name).into_iter().map(|pod| Standby {
+        logins: logins(&pod.logins),
+        recent: pod.pulled,
+        loaded: pod.loaded,
+        ..Standby::default()
+    });
+    let standby = services.chain(successors);
     Ok(ok(&Duties { copies: images::assignment(&state, name), standby: standby.collect() }))
 }
 

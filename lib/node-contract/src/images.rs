@@ -25,6 +25,8 @@ pub struct Standby {
     pub recent: BTreeSet<String>,
     /// Those of earlier releases, for which it must have room.
     pub older: BTreeSet<String>,
+    /// The canonical names of loaded images, which come from the node's copies and never from a registry.
+    pub loaded: BTreeSet<String>,
     /// The pull secrets.
     pub logins: Vec<Secret>,
 }

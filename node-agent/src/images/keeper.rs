@@ -113,7 +113,9 @@ impl Keeper {
                 copies.scrub(blob).await?;
             }
         }
-        let is_used = super::manager::of_pods(&self.desired.borrow()).contains(&record.canonical());
+        let name = record.canonical();
+        let is_used = super::manager::of_pods(&self.desired.borrow()).contains(&name)
+            || copies.standby.borrow().iter().any(|own| own.loaded.contains(&name));
         if is_used && copies.runtime.image(&record.name).await.map_err(io::Error::other)?.is_none()
         {
             copies.install(record).await?;

@@ -221,7 +221,14 @@ impl ImageManager {
 
     async fn uses(&self, inventory: &ImageInventory, desired: &Desired) -> ImageReferences {
         let mut by_pods = of_pods(desired);
-        by_pods.extend(self.deps.standby.borrow().iter().flat_map(|own| &own.recent).cloned());
+        by_pods.extend(
+            self.deps
+                .standby
+                .borrow()
+                .iter()
+                .flat_map(|own| own.recent.union(&own.loaded))
+                .cloned(),
+        );
         let unused = inventory.images.iter().filter(|image| !inventory.used.contains(&image.id));
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
         let by_workloads = match self.deps.servers.needed_images(&names).await {

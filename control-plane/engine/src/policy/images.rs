@@ -76,12 +76,16 @@ pub fn holders<'a>(state: &'a State, record: &Record) -> impl Iterator<Item = &'
 #[must_use]
 pub fn assignment(state: &State, node: &str) -> Assignment {
     let own = state.get(&Key::cluster(Kind::Node, node));
+    let beside_copies: BTreeSet<String> = super::replicated::users_of_copies(state, node)
+        .flat_map(|pod| of_template(&pod.to_value(), ""))
+        .collect();
     let is_assigned = |record: &Record| {
         let mark = record.copy_mark();
         let lacking = || COPIES - holders(state, record).take(COPIES).count();
         let has_room = |node: &&Object| node.node().is_some_and(|view| !view.disk_pressure);
         let candidates = ready_nodes(state).filter(has_room).filter(|node| !has_mark(node, &mark));
         own.is_some_and(|own| has_mark(own, &mark))
+            || beside_copies.contains(&record.canonical())
             || candidates.take(lacking()).any(|candidate| &*candidate.key().name == node)
     };
     let all: Vec<_> = objects(state).map(parse).collect();

@@ -188,6 +188,15 @@ pub fn volumes(state: &State) -> impl Iterator<Item = (&Object, Value, Record)> 
     })
 }
 
+/// The pods that a failover could bring to a node, because that has a copy of a volume of theirs.
+pub fn users_of_copies<'a>(state: &'a State, node: &'a str) -> impl Iterator<Item = &'a Object> {
+    let here =
+        volumes(state).filter(move |(_, _, record)| record.placement.copies.contains_key(node));
+    here.filter_map(|(volume, ..)| super::volume::bound_claim(state, &volume.parse()))
+        .flat_map(|claim| super::volume::active_users(state, claim.key()))
+        .map(|(pod, _)| pod)
+}
+
 /// Marks the record of a volume that comes from a backup or a manifest as possibly out of date.
 pub(crate) fn mark_unconfirmed(volume: &mut Value) {
     if let Some(mut record) = Record::of(volume) {

@@ -10,7 +10,7 @@ use skiff_objects::{AnyObject as _, Parse as _, Pod, ServiceAccount};
 use super::daemon::{DaemonEligibility, daemon_eligibility};
 use crate::State;
 use crate::policy::release::{self, COMPOSE_PROJECT, Outcome, Record, Release};
-use crate::policy::service_account;
+use crate::policy::{images, replicated, service_account};
 
 /// The current release, and the one to which a plain rollback returns.
 const RECENT_RELEASES: usize = 2;
@@ -44,6 +44,42 @@ pub fn services(state: &State, node: &Object) -> Vec<Service> {
         services.extend(workloads.filter_map(|workload| service(state, node, &record, workload)));
     }
     services
+}
+
+/// The images of a pod that a failover could bring to a node.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Successor {
+    /// The canonical names of those that were loaded into the cluster.
+    pub loaded: BTreeSet<String>,
+    /// Those that it pulls.
+    pub pulled: BTreeSet<String>,
+    /// The Secrets with which it does.
+    pub logins: Vec<Key>,
+}
+
+/// The images of the pods that use the volumes of which a node has a copy.
+#[must_use]
+pub fn successors(state: &State, node: &str) -> Vec<Successor> {
+    let records: BTreeSet<String> =
+        images::objects(state).filter_map(images::parse).map(|record| record.canonical()).collect();
+    let successor = |object: &Object| {
+        let pod = object.parse::<Pod>();
+        let mut own = Successor {
+            loaded: BTreeSet::new(),
+            pulled: BTreeSet::new(),
+            logins: logins(state, &object.key().namespace, &pod),
+        };
+        for container in pod.spec().init_containers().iter().chain(pod.spec().containers()) {
+            let canonical = ImageName::parse(container.image()).canonical();
+            if records.contains(&canonical) {
+                own.loaded.insert(canonical);
+            } else if container.image_pull_policy() != "Never" {
+                own.pulled.insert(container.image().to_owned());
+            }
+        }
+        own
+    };
+    replicated::users_of_copies(state, node).map(successor).collect()
 }
 
 /// The workload of a service, in the project of a record.
