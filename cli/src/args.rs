@@ -93,6 +93,9 @@ pub(crate) enum MachineCommand {
         /// Directory of the copy
         dir: std::path::PathBuf,
     },
+    /// Flush a mounted replicated volume on request (started by the agent)
+    #[command(hide = true)]
+    FlushVolume,
     /// Resume containers that were paused for a backup, if the agent does not (started by the agent)
     #[command(hide = true)]
     ResumeContainers {

@@ -32,6 +32,7 @@ pub(crate) async fn run(command: MachineCommand) -> Result<(), CliError> {
         MachineCommand::Watchdog => helpers::watchdog().await,
         MachineCommand::HaltPods => Box::pin(admin::install::uninstall::halt_pods()).await,
         MachineCommand::VolumeProcess { dir } => helpers::volume(&dir),
+        MachineCommand::FlushVolume => helpers::flush_volume(),
         MachineCommand::ResumeContainers { docker, millis, ids } => {
             helpers::resume(&docker, millis, ids).await
         }
@@ -44,6 +45,7 @@ pub(crate) const fn needs_one_thread(command: &MachineCommand) -> bool {
         command,
         MachineCommand::BackupWorker
             | MachineCommand::Dns(_)
+            | MachineCommand::FlushVolume
             | MachineCommand::Watchdog
             | MachineCommand::VolumeProcess { .. }
     )

@@ -89,6 +89,8 @@ struct Agent {
     /// The revision of the Service endpoints that the node's nftables rules have applied, as last reported. It is kept
     /// across agent restarts, because the rules stay in the kernel until the new agent replaces them.
     applied: Option<Revision>,
+    /// The uids of the pods that have left their Services, and still have requests from the node's gateway.
+    finishing: Vec<String>,
     progress: Progress,
     links: Links<Link>,
 }
@@ -118,6 +120,8 @@ pub enum TunnelError {
 struct Heartbeat {
     agent_id: String,
     applied: Option<u64>,
+    #[serde(default)]
+    finishing: Vec<String>,
     /// The newest change of its pods that the node has seen.
     pods: Option<u64>,
     sent_millis: Option<u64>,
@@ -237,6 +241,7 @@ impl Nodes {
         let applied = beat.applied.map(Revision).or(before);
         let agent = Agent {
             applied,
+            finishing: beat.finishing,
             progress,
             id: beat.agent_id,
             sent: beat.sent_millis.map(Duration::from_millis),

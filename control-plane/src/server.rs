@@ -159,6 +159,12 @@ impl Server {
         self.applied.gateway()
     }
 
+    /// Channel on which that gateway reports the uids of the pods that are finishing its requests.
+    #[must_use]
+    pub fn gateway_finishing(&self) -> watch::Sender<std::collections::BTreeSet<Arc<str>>> {
+        self.applied.finishing()
+    }
+
     /// Returns when this server learns that the cluster has gone on without it. The caller must then stop it.
     pub async fn replaced(&self) -> Superseded {
         let mut successor = self.successor.clone();

@@ -190,6 +190,7 @@ pub async fn run(
         catalog_sender: shown,
         last_state,
         gateway: gateway.as_ref().map(|running| running.applied.clone()),
+        finishing: gateway::finishing(gateway.as_ref()),
         pods: None,
         network_recheck: Arc::default(),
         tasks: JoinSet::new(),

@@ -41,6 +41,17 @@ pub enum Presence {
     Gone,
 }
 
+/// How far the traffic has left a pod that is being deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Drain {
+    /// A node or a gateway may still send it new connections.
+    Lagging,
+    /// A gateway has requests at it.
+    Finishing,
+    /// It can stop.
+    Done,
+}
+
 /// The API operations needed to run pods.
 pub trait Servers: Send + Sync + 'static {
     /// Reads an object; `None` if it does not exist.
@@ -57,9 +68,14 @@ pub trait Servers: Send + Sync + 'static {
     /// the same name.
     fn confirm<'a>(&'a self, pod: &'a PodRef) -> ApiFuture<'a, ()>;
 
-    /// Whether all nodes and gateways have applied the endpoints up to `revision`. The server waits up to `wait` before
-    /// returning false.
-    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> ApiFuture<'a, bool>;
+    /// Whether a pod still gets or has traffic. The server waits up to `wait` for all nodes and gateways to apply the
+    /// endpoints of `revision`.
+    fn drain<'a>(
+        &'a self,
+        pod: &'a PodRef,
+        revision: Revision,
+        wait: Duration,
+    ) -> ApiFuture<'a, Drain>;
 
     /// Which of these images the cluster's workloads use or may roll back to.
     fn needed_images<'a>(&'a self, names: &'a [String]) -> ApiFuture<'a, BTreeSet<String>>;
@@ -119,18 +135,32 @@ impl Servers for Client {
         })
     }
 
-    fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> ApiFuture<'a, bool> {
+    fn drain<'a>(
+        &'a self,
+        pod: &'a PodRef,
+        revision: Revision,
+        wait: Duration,
+    ) -> ApiFuture<'a, Drain> {
         #[derive(serde::Deserialize)]
         #[serde(rename_all = "camelCase")]
         struct Applied {
             waiting_for: Vec<String>,
+            #[serde(default)]
+            is_finishing: bool,
         }
         Box::pin(async move {
             let request = Request::get(protocol::NETWORK_APPLIED)
                 .query("revision", revision.to_string())
+                .query("pod", pod.uid.to_string())
                 .query("timeoutMillis", wait.as_millis().to_string());
-            let Applied { waiting_for } = self.json(request).await?;
-            Ok(waiting_for.is_empty())
+            let Applied { waiting_for, is_finishing } = self.json(request).await?;
+            Ok(if is_finishing {
+                Drain::Finishing
+            } else if waiting_for.is_empty() {
+                Drain::Done
+            } else {
+                Drain::Lagging
+            })
         })
     }
 

@@ -106,6 +106,8 @@ pub struct Tunnel {
     pub view: watch::Receiver<View>,
     /// The revision of Service endpoints applied on this node; 0 while nothing on this node uses endpoints.
     pub applied: watch::Receiver<Revision>,
+    /// The pods that have left their Services, and still have requests from this node's gateway.
+    pub finishing: watch::Receiver<skiff_gateway::PodUids>,
     /// The currently connected servers.
     pub connected: watch::Sender<BTreeSet<Server>>,
     /// Notified when a server signals that the server list or the CAs have changed.

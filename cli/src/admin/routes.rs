@@ -122,7 +122,7 @@ fn shown(route: &Route, catalog: &Catalog) -> Value {
     let (service, endpoints, why) = match &route.backend {
         Err(why) => (String::new(), 0, Some(why.to_string())),
         Ok(backend) => match skiff_gateway::resolve(catalog, backend) {
-            Ok(found) => (backend.to_string(), found.addresses.len(), None),
+            Ok(found) => (backend.to_string(), found.pods.len(), None),
             Err(trouble) => (backend.to_string(), 0, Some(trouble.to_string())),
         },
     };

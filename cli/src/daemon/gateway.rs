@@ -10,7 +10,7 @@ use skiff_client::{Client, ClientConfig, Kubeconfig};
 use skiff_commands::output::error::CliError;
 use skiff_commands::output::print;
 use skiff_control_plane::server::Server;
-use skiff_gateway::{Config, Gateway, Listen};
+use skiff_gateway::{Applied, Config, Gateway, Listen};
 use skiff_network::Catalog;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -60,7 +60,8 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Gateway
     let (shown, catalog) = watch::channel(Arc::new(Catalog::default()));
     let following = skiff_network::follow::follow(client.clone(), shown);
     let following = tokio::spawn(following);
-    let applied = server.gateway_applied();
+    let applied =
+        Applied { revision: server.gateway_applied(), finishing: server.gateway_finishing() };
     let stop = CancellationToken::new();
     let (until, seen) = (stop.clone(), catalog.clone());
     let serving = tokio::spawn(async move {

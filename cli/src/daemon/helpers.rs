@@ -54,6 +54,13 @@ pub(super) fn volume(dir: &std::path::Path) -> Result<(), CliError> {
     })
 }
 
+/// Runs `skiff flush-volume`.
+pub(super) fn flush_volume() -> Result<(), CliError> {
+    detach("skiff-flush");
+    skiff_node_agent::volumes::replicated::run_flusher()
+        .map_err(|source| CliError::process("the volume's flusher cannot reach its agent", source))
+}
+
 /// Runs `skiff resume-containers`.
 pub(super) async fn resume(docker: &str, millis: u64, ids: Vec<String>) -> Result<(), CliError> {
     detach("skiff-resume");

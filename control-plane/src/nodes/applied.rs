@@ -19,6 +19,14 @@ impl Nodes {
         lagging.map(|(node, _)| node.clone()).collect()
     }
 
+    /// Whether a live node's gateway still has requests at a pod that has left its Services.
+    #[must_use]
+    pub fn is_finishing(&self, pod_uid: &str) -> bool {
+        self.lock().values().any(|agent| {
+            agent.finishing.iter().any(|uid| uid == pod_uid) && agent.heartbeat.elapsed() < ALIVE
+        })
+    }
+
     /// A receiver that is notified whenever a node reports a new endpoint revision.
     #[must_use]
     pub fn subscribe_applied(&self) -> watch::Receiver<()> {

@@ -8,6 +8,7 @@ mod bad_time;
 pub mod canary;
 pub mod definition;
 pub mod duration;
+pub mod endpoints;
 pub mod exclusive;
 #[doc(hidden)]
 pub mod fault;

@@ -1,5 +1,6 @@
 //! Constants and accessors for claims and persistent volumes, shared by servers, agents and the CLI.
 
+pub mod flush;
 pub mod health;
 pub mod history;
 pub mod inventory;

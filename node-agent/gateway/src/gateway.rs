@@ -8,7 +8,6 @@ use std::num::NonZero;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use skiff_api::Revision;
 use skiff_api::usage::Duties;
 use skiff_client::Client;
 use skiff_conn_limit::DescriptorShare;
@@ -22,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access_log::AccessLog;
 use crate::config::Config;
 use crate::serve::{HttpListener, Shared, Workers, listen, reject};
-use crate::sync::{self, NOTES_QUEUE, Objects, Sources, sync_routes};
+use crate::sync::{self, Applied, NOTES_QUEUE, Objects, Sources, sync_routes};
 use crate::tls::{self, Resolver};
 use crate::{admin, report};
 
@@ -133,7 +132,7 @@ impl Gateway {
         client: Client,
         published: watch::Sender<Arc<Objects>>,
         catalog: watch::Receiver<Arc<Catalog>>,
-        applied: watch::Sender<Revision>,
+        applied: Applied,
         stop: CancellationToken,
     ) -> Result<(), GatewayError> {
         let objects = published.subscribe();

@@ -40,5 +40,5 @@ pub mod tls;
 
 pub use config::{Config, Listen};
 pub use gateway::{Gateway, GatewayError};
-pub use serve::upstream::{BackendError, Protocol, Resolved, resolve};
-pub use sync::{Objects, Pair, Sources};
+pub use serve::upstream::{BackendError, Pod, Protocol, Resolved, resolve};
+pub use sync::{Applied, Objects, Pair, PodUids, Sources};

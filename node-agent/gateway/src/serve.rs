@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use skiff_conn_limit::ConnectionSlot;
+use skiff_network::Catalog;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -66,6 +67,8 @@ pub(crate) struct Shared {
     live: RwLock<Arc<LiveTable>>,
     /// Incremented whenever `live` is replaced.
     changes: AtomicU64,
+    /// For what a waiting request needs to know of nodes.
+    catalog: RwLock<Arc<Catalog>>,
     pub(crate) clock: Clock,
     proxies: TrustedProxies,
     /// Whether a missing PROXY header has been logged.
@@ -91,6 +94,7 @@ impl Shared {
         Self {
             live: RwLock::default(),
             changes: AtomicU64::new(0),
+            catalog: RwLock::default(),
             clock: Clock::start(),
             proxies,
             has_missed_header: AtomicBool::new(false),
@@ -109,6 +113,14 @@ impl Shared {
     /// Whether clients must be told to send their next request on a new connection.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&read(&self.catalog))
+    }
+
+    pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
+        *write(&self.catalog) = catalog;
     }
 
     pub(crate) fn live(&self) -> Arc<LiveTable> {

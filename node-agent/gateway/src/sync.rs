@@ -12,19 +12,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use skiff_api::Revision;
 use skiff_api::gateway::Challenge;
 use skiff_api::observation::GatewayReport;
 use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 use tokio::sync::{mpsc, watch};
 
-use self::acknowledge::Unacknowledged;
+use self::acknowledge::Removed;
 use self::certificates::Keys;
 use crate::route::{self, IngressWarning};
 use crate::serve::Shared;
 use crate::tls::Resolver;
 
+pub use acknowledge::{Applied, PodUids};
 pub(crate) use events::send_events;
 pub(crate) use follow::follow;
 
@@ -77,8 +77,8 @@ pub struct Sources {
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// Output: warnings about Ingresses.
     pub notes: mpsc::Sender<IngressWarning>,
-    /// Output: the revision whose endpoints are in use. It briefly waits for the requests to removed endpoints.
-    pub applied: watch::Sender<Revision>,
+    /// Output: how far the gateway has followed the endpoints.
+    pub applied: Applied,
     /// Pending ACME challenges.
     pub challenges: watch::Receiver<Vec<Challenge>>,
     /// The services for which autoscalers need requests counted or held.
@@ -94,7 +94,7 @@ struct Syncer {
     workers: usize,
     objects: Arc<Objects>,
     catalog: Arc<Catalog>,
-    unacknowledged: Unacknowledged,
+    removed: Removed,
     keys: Keys,
     /// Warnings from building the current routes.
     notes: BTreeSet<IngressWarning>,
@@ -117,7 +117,7 @@ pub(crate) async fn sync_routes(
         workers,
         objects: Arc::default(),
         catalog: Arc::default(),
-        unacknowledged: Unacknowledged::default(),
+        removed: Removed::default(),
         keys: Keys::default(),
         notes: BTreeSet::new(),
         reported: BTreeSet::new(),
@@ -131,8 +131,12 @@ pub(crate) async fn sync_routes(
             syncer.apply(objects, catalog, &sources);
             ready.send_replace(true);
         }
-        syncer.acknowledge(&sources.applied);
-        let is_waiting = !syncer.unacknowledged.is_empty();
+        syncer.removed.publish(
+            syncer.catalog.revision,
+            &sources.applied,
+            syncer.shared.clock.tick(),
+        );
+        let is_waiting = !syncer.removed.is_empty();
         let woken = tokio::select! {
             () = tokio::time::sleep(acknowledge::POLL_INTERVAL), if is_waiting => Ok(()),
             woken = sources.objects.changed() => woken,
@@ -169,6 +173,7 @@ impl Syncer {
         let before: Vec<_> =
             live.upstreams().flat_map(|upstream| upstream.current_endpoints()).collect();
         if !Arc::ptr_eq(&catalog, &self.catalog) {
+            self.shared.set_catalog(Arc::clone(&catalog));
             let changed = catalog.changed_since(&self.catalog);
             let mut updated = BTreeSet::new();
             for upstream in live.upstreams() {
@@ -196,20 +201,8 @@ impl Syncer {
             self.notes = notes;
             self.refresh_certificates(&objects, unix_seconds(), &sources.notes);
         }
-        self.unacknowledged.push(catalog.revision, before, now);
+        self.removed.extend(before, now);
         (self.objects, self.catalog) = (objects, catalog);
-    }
-
-    /// Publishes the newest revision that no longer waits for requests.
-    fn acknowledge(&mut self, applied: &watch::Sender<Revision>) {
-        let Some(revision) = self.unacknowledged.take_ended(self.shared.clock.tick()) else {
-            return;
-        };
-        applied.send_if_modified(|applied| {
-            let newer = revision > *applied;
-            *applied = revision.max(*applied);
-            newer
-        });
     }
 
     /// Installs the certificates that are valid at `now`, and reports new warnings.

@@ -4,6 +4,7 @@
 mod backends;
 mod balancer;
 mod direct;
+mod outage;
 mod read;
 mod replicas;
 mod snapshot;
@@ -12,7 +13,7 @@ mod tests;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +24,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::Revision;
 
-pub use self::backends::DrainState;
+pub use self::backends::{DrainState, Standing};
 pub use self::balancer::Balancer;
 pub use self::direct::DirectRanges;
+pub use self::outage::Outage;
 pub use self::snapshot::Snapshot;
 
 /// The namespace and name of a service.
@@ -175,6 +177,9 @@ pub struct Slice {
     /// The name of each replica's pod, from [`skiff_api::replicas::HOLDERS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<Arc<str>>,
+    /// The value of [`skiff_api::endpoints::AWAITED`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited: Option<Arc<str>>,
     /// The slice's `resourceVersion`.
     #[serde(skip)]
     pub revision: Revision,
@@ -210,6 +215,9 @@ pub struct Endpoint {
     pub pod_uid: Option<Arc<str>>,
     /// The pod's name, if the endpoint is a pod.
     pub pod_name: Option<Arc<str>>,
+    /// The pod's entries in [`skiff_api::endpoints::REPLICATED_VOLUMES`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicated_volumes: Vec<Arc<str>>,
 }
 
 impl Endpoint {
@@ -218,11 +226,6 @@ impl Endpoint {
     #[must_use]
     pub const fn accepts_new_connections(&self) -> bool {
         self.ready && !self.terminating
-    }
-
-    /// Whether a terminating endpoint receives new connections while no other one does.
-    const fn is_last_resort(&self) -> bool {
-        self.terminating && (self.serving || self.ready)
     }
 }
 
@@ -237,6 +240,12 @@ pub struct Backend {
     pub node: Option<Arc<str>>,
     /// The pod's name, if the endpoint is a pod.
     pub pod_name: Option<Arc<str>>,
+    /// The pod's UID, if the endpoint is a pod.
+    pub pod_uid: Option<Arc<str>>,
+    /// See [`Endpoint::replicated_volumes`].
+    pub replicated_volumes: Vec<Arc<str>>,
+    /// Why it gets connections.
+    pub standing: Standing,
 }
 
 /// The fields of a Node that are needed to reach its pods.
@@ -261,6 +270,12 @@ pub struct Node {
     /// The condition `Ready`.
     #[serde(skip)]
     pub is_ready: bool,
+    /// Whether that condition is unknown, because the servers do not hear from the node.
+    #[serde(skip)]
+    pub is_silent: bool,
+    /// Where its agent flushes replicated volumes for a gateway, if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush_address: Option<SocketAddr>,
 }
 
 /// The prefix of the network annotations on Nodes.
@@ -367,6 +382,18 @@ impl Catalog {
         let slices = slices.map(|item| changed_key(&item).0.clone());
         let all = (self.cut_off != before.cut_off).then(|| self.services.keys().cloned());
         services.chain(slices).chain(all.into_iter().flatten()).collect()
+    }
+
+    /// The value of [`skiff_api::endpoints::AWAITED`] for a service.
+    #[must_use]
+    pub fn awaited<'a>(&'a self, service: &'a ServiceKey) -> Option<&'a Arc<str>> {
+        self.slices_of(service).find_map(|slice| slice.awaited.as_ref())
+    }
+
+    /// Whether nothing is heard of a node, by the servers or by this node's own checks.
+    #[must_use]
+    pub fn is_silent(&self, node: &str) -> bool {
+        self.cut_off.contains(node) || self.node(node).is_some_and(|node| node.is_silent)
     }
 
     pub(crate) fn is_cut_off(&self, endpoint: &Endpoint) -> bool {

@@ -8,6 +8,7 @@
 //! | `host_ports` | pure: the rules of the pods' host ports |
 //! | `base` | pure: the fixed sets and chains |
 //! | `edge` | pure: who may reach pod addresses |
+//! | `awaited` | pure: the addresses at which new connections wait for a pod |
 //! | `reset` | ends the connections to endpoints that are gone |
 //! | `text` | pure: renders a table or a diff in nft syntax |
 //! | `policies` | watches network policies and computes their rules |
@@ -23,6 +24,7 @@
 //! any order. The NAT chains therefore never drop packets; a later filter chain handles what no table translated.
 //! Node-specific decisions apply only to packets from the node's own bridge or from outside the cluster.
 
+mod awaited;
 mod base;
 mod conntrack;
 pub mod docker_dns;

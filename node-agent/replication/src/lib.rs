@@ -8,4 +8,4 @@ mod supervisor;
 
 pub use control::{Opened, Status};
 pub use process::run;
-pub use supervisor::{Settings, Snapshot, Supervisor};
+pub use supervisor::{FlushRequest, Settings, Snapshot, Supervisor};

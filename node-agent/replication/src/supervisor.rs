@@ -15,10 +15,11 @@ use std::{fmt, fs, io};
 
 use skiff_api::volume::is_directory_name;
 use skiff_api::volume::replication::{Instruction, Report};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+pub use self::listener::FlushRequest;
 use self::monitor::Monitor;
 use crate::control::{Desired, Opened, Status, blocking};
 
@@ -49,6 +50,8 @@ pub struct Supervisor {
     settings: Arc<Settings>,
     state: Arc<Mutex<State>>,
     changes: watch::Sender<()>,
+    flushes: mpsc::Sender<FlushRequest>,
+    asked_flushes: Arc<tokio::sync::Mutex<mpsc::Receiver<FlushRequest>>>,
 }
 
 #[derive(Default)]
@@ -96,7 +99,10 @@ impl Supervisor {
     #[must_use]
     pub fn start(settings: Settings) -> Self {
         let entries = fs::read_dir(&settings.root).into_iter().flatten().flatten();
+        let (flushes, asked_flushes) = mpsc::channel(listener::LIMITS.authenticated);
         let supervisor = Self {
+            flushes,
+            asked_flushes: Arc::new(asked_flushes.into()),
             settings: Arc::new(settings),
             state: Arc::default(),
             changes: watch::Sender::default(),
@@ -120,7 +126,11 @@ impl Supervisor {
         let mut state = self.state();
         if state.listener.is_empty() {
             let problem = state.listen_problem.clone();
-            state.listener.spawn(listener::serve(Arc::clone(&self.settings), problem));
+            state.listener.spawn(listener::serve(
+                Arc::clone(&self.settings),
+                self.flushes.clone(),
+                problem,
+            ));
         }
         let entry = state.copies.entry(name.into()).or_insert_with(|| {
             let desired = watch::Sender::new(Desired {
@@ -165,6 +175,11 @@ impl Supervisor {
         let mut state = self.state();
         state.reported = state.reports();
         state.reported.clone()
+    }
+
+    /// Waits for a gateway's next question. Cancel-safe.
+    pub async fn next_flush(&self) -> Option<FlushRequest> {
+        self.asked_flushes.lock().await.recv().await
     }
 
     /// Whether this node has a copy of the volume.

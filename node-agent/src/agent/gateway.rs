@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_client::Client;
-use skiff_gateway::{Gateway, Objects};
+use skiff_gateway::{Applied, Gateway, Objects, PodUids};
 use skiff_network::Catalog;
 use skiff_util::Chain;
 use tokio::sync::watch;
@@ -20,6 +20,7 @@ use crate::network::last_state::{LastState, SERVERS_WAIT};
 pub(super) struct GatewayHandle {
     /// The revision of the endpoints that the gateway currently uses.
     pub(super) applied: watch::Receiver<Revision>,
+    finishing: watch::Receiver<PodUids>,
     task: JoinHandle<()>,
     stop: CancellationToken,
 }
@@ -56,7 +57,9 @@ pub(super) fn start(
         last.delete_gateway_file();
         return None;
     };
-    let (applying, applied) = watch::channel(Revision(0));
+    let (revision, applied) = watch::channel(Revision(0));
+    let applying = Applied { revision, finishing: watch::Sender::default() };
+    let finishing = applying.finishing.subscribe();
     let (objects, catalog) = (watch::Sender::default(), watch::Sender::default());
     last.save_gateway(objects.subscribe());
     let stop = CancellationToken::new();
@@ -76,7 +79,13 @@ pub(super) fn start(
             tracing::error!(error = %Chain(&error), "the gateway exited with an error");
         }
     });
-    Some(GatewayHandle { applied, task, stop })
+    Some(GatewayHandle { applied, finishing, task, stop })
+}
+
+/// The pods that are finishing the requests of the node's gateway, if it has one.
+pub(super) fn finishing(gateway: Option<&GatewayHandle>) -> watch::Receiver<PodUids> {
+    gateway
+        .map_or_else(|| watch::Sender::default().subscribe(), |gateway| gateway.finishing.clone())
 }
 
 /// Forwards each synced catalog (nodes, services and endpoints) from the servers to the gateway. The gateway has its

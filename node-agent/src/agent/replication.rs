@@ -46,7 +46,11 @@ pub(super) fn volumes(config: &AgentConfig, home: &IdentityStore, ip: Option<IpA
         command: Arc::new(command),
         build: skiff_upgrade::build::own().into(),
     });
-    Volumes::new(&config.data_dir).with_replicated(Replicated::new(&config.data_dir, supervisor))
+    Volumes::new(&config.data_dir).with_replicated(Replicated::new(
+        &config.data_dir,
+        &config.program,
+        supervisor,
+    ))
 }
 
 impl Agent {

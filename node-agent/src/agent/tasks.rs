@@ -69,6 +69,8 @@ pub(super) struct Agent {
     pub(super) last_state: crate::network::last_state::LastState,
     /// The endpoint revision that the gateway has applied; `None` without a gateway.
     pub(super) gateway: Option<watch::Receiver<Revision>>,
+    /// The pods that are finishing the gateway's requests.
+    pub(super) finishing: watch::Receiver<skiff_gateway::PodUids>,
     /// Handle to the reconciler; `None` until the tasks have started.
     pub(super) pods: Option<ReconcilerHandle>,
     /// By which pods tell the network task that the pod network is missing.
@@ -127,6 +129,7 @@ impl Agent {
             volumes: self.volumes.clone(),
             view: shown,
             applied,
+            finishing: self.finishing.clone(),
             connected,
             servers_changed: Arc::clone(&servers_changed),
             refused: self.refused.clone(),
@@ -319,6 +322,7 @@ impl Agent {
         };
         self.tasks.spawn(host.run());
         self.tasks.spawn(replicated::monitor(Arc::clone(tools), view.clone()));
+        self.tasks.spawn(replicated::flush_for_gateways(self.volumes.clone()));
         self.tasks.spawn(Fence::run(Arc::clone(tools), view.clone()));
     }
 

@@ -141,11 +141,16 @@ fn addresses(facts: &NodeFacts, health: &NodeHealth, found: &Node) -> Value {
     let probe = health.network.probe;
     let probe = probe
         .map(|ip| json!({"type": skiff_network::catalog::ADDRESS_TYPE, "address": ip.to_string()}));
+    let flush = facts.ip.zip(facts.replication_port).map(std::net::SocketAddr::from);
+    let flush = flush.map(
+        |at| json!({"type": skiff_api::volume::flush::ADDRESS_TYPE, "address": at.to_string()}),
+    );
     Value::Array(
         ip.into_iter()
             .chain(external)
             .chain([hostname])
             .chain(probe)
+            .chain(flush)
             .chain(direct_peers(&health.network.direct, found))
             .collect(),
     )

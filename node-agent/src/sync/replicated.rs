@@ -1,13 +1,14 @@
 //! Keeps the mounts of replicated volumes in line with pods and volume processes: detaches a volume after its last pod,
-//! grows and syncs it, and stops the pods of one that has failed. Never mounts; a pod does that when it starts.
+//! grows it, and stops the pods of one that has failed. Never mounts; a pod does that when it starts.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use rustix::process::Signal;
-use skiff_replication::Opened;
+use skiff_replication::{FlushRequest, Opened};
 use skiff_util::Chain;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -23,8 +24,6 @@ use crate::volumes::replicated::{Attachment, Locked, Replicated, with_volume};
 
 /// Interval between passes while a volume is open, and before a failed step is retried.
 const RESYNC: Duration = Duration::from_secs(1);
-/// Interval between syncs of a mounted volume. It bounds the age of the writes that a failover loses.
-const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a pod that has asked for a volume may be missing from the reconciler's published view.
 const VIEW_DELAY: Duration = Duration::from_secs(2);
 /// The longest time that containers get to exit when Docker cannot stop them. Their replacement waits meanwhile.
@@ -44,8 +43,6 @@ enum VolumeAction {
     Abandon,
     Detach,
     Grow,
-    /// Send the writes that no program has synced to the other copies.
-    Sync,
 }
 
 /// `opened` is `None` while the state of the volume process is unknown.
@@ -104,9 +101,7 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
                 supervisor.report_damage(&volume.name, damaged);
             }
             let abandon = must_abandon(&view, &volume).then_some(VolumeAction::Abandon);
-            let is_due = volume.synced_at.is_some_and(|at| at.elapsed() >= SYNC_INTERVAL);
-            let sync = (is_due && opened.flatten().is_some()).then_some(VolumeAction::Sync);
-            let Some(step) = next_step(&volume, opened.or(absent)).or(abandon).or(sync) else {
+            let Some(step) = next_step(&volume, opened.or(absent)).or(abandon) else {
                 continue;
             };
             let (tools, name) = (Arc::clone(&tools), volume.name.clone());
@@ -126,6 +121,27 @@ pub(crate) async fn monitor(tools: Arc<PodServices>, mut view: watch::Receiver<V
             else => return,
         }
         while steps.try_join_next().is_some() {}
+    }
+}
+
+/// Answers the gateways' questions until it is dropped.
+pub(crate) async fn flush_for_gateways(volumes: Volumes) {
+    let Ok(replicated) = volumes.replicated() else {
+        return std::future::pending().await;
+    };
+    let answer = async |FlushRequest { pod, volume, mut reply }| {
+        tokio::select! {
+            answer = replicated.flush(&volume, &pod) => { reply.send(answer).ok(); }
+            () = reply.closed() => {}
+        }
+    };
+    let mut answers = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            Some(request) = replicated.supervisor.next_flush() => answers.push(answer(request)),
+            Some(()) = answers.next() => {}
+            else => return,
+        }
     }
 }
 
@@ -163,9 +179,6 @@ async fn execute(
             tools.volumes.replicated()?.detach(volume, space).await
         }
         VolumeAction::Detach => tools.volumes.replicated()?.detach(volume, space).await,
-        VolumeAction::Sync => {
-            with_volume(volume, move |volume| volume.sync(&space)).await.map(drop)
-        }
         VolumeAction::Grow => {
             let status = tools.volumes.replicated()?.supervisor.status(&name);
             let Some(opened) = status.and_then(|status| status.opened) else {

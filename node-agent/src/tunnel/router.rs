@@ -111,7 +111,13 @@ impl Tunnel {
     fn heartbeats(&self) -> TunnelResponse {
         let applied = self.applied.clone();
         let view = self.view.clone();
-        let beats = heartbeats::stream(self.agent_id.clone(), self.heartbeat, applied, view);
+        let beats = heartbeats::stream(
+            self.agent_id.clone(),
+            self.heartbeat,
+            applied,
+            self.finishing.clone(),
+            view,
+        );
         let mut answer = Response::new(BodyExt::boxed_unsync(StreamBody::new(beats.boxed())));
         set_type(&mut answer, "application/json");
         answer

@@ -92,6 +92,7 @@ async fn agent_of(
         runtime: sim,
         view: publish(view, delay),
         applied,
+        finishing: watch::Sender::default().subscribe(),
         connected: watch::channel(BTreeSet::new()).0,
         servers_changed: Arc::default(),
         refused: watch::channel(None).0,

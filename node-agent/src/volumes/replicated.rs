@@ -3,6 +3,7 @@
 
 mod device;
 mod ext4;
+mod flusher;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use ring::digest::{SHA256, digest};
+use skiff_api::volume::flush::Answer;
 use skiff_api::volume::is_directory_name;
 use skiff_api::volume::replication::FOLDER;
 use skiff_replication::{Opened, Supervisor};
@@ -21,6 +23,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::device::Device;
 pub use self::device::missing_prerequisite;
+use self::flusher::Flusher;
+pub use self::flusher::run_flusher;
 pub(super) use self::transfer::TemporaryMount;
 use super::Unusable;
 use crate::host::ignore_not_found;
@@ -38,6 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Replicated {
     pub(crate) supervisor: Supervisor,
     data_dir: PathBuf,
+    /// The `skiff` binary.
+    program: PathBuf,
     attachments: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Attachment>>>>,
     /// The last measured usage of each volume.
     used_bytes: Mutex<BTreeMap<String, u64>>,
@@ -49,6 +55,7 @@ pub(crate) struct Replicated {
 pub(crate) struct Attachment {
     pub(crate) name: String,
     mount_point: PathBuf,
+    program: PathBuf,
     /// The pods that have asked for the volume, by uid, with the time.
     pub(crate) pods: BTreeMap<String, Instant>,
     /// Whether the mount and the pods of an earlier agent have been looked up.
@@ -57,8 +64,8 @@ pub(crate) struct Attachment {
     pub(crate) is_closed: bool,
     /// The name of the mounted file.
     pub(crate) mounted: Option<PathBuf>,
-    /// When the mounted file system was last synced, or else found.
-    pub(crate) synced_at: Option<Instant>,
+    /// Runs while the volume is mounted.
+    flusher: Option<Flusher>,
     /// The mounted loop device.
     device: Option<PathBuf>,
     /// The size to which the mounted file system was last asked to grow.
@@ -124,10 +131,11 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Replicated {
     /// Takes over the volumes of an earlier agent, and removes the mounts of its unfinished transfers.
-    pub(crate) fn new(data_dir: &Path, supervisor: Supervisor) -> Self {
+    pub(crate) fn new(data_dir: &Path, program: &Path, supervisor: Supervisor) -> Self {
         let this = Self {
             supervisor,
             data_dir: data_dir.into(),
+            program: program.into(),
             attachments: Mutex::default(),
             used_bytes: Mutex::default(),
             is_shutting_down: AtomicBool::new(false),
@@ -148,6 +156,7 @@ impl Replicated {
         let new = || Attachment {
             name: name.into(),
             mount_point: mount_root(&self.data_dir).join(name),
+            program: self.program.clone(),
             ..Attachment::default()
         };
         let mut all = locked(&self.attachments);
@@ -170,6 +179,22 @@ impl Replicated {
     /// `None` while an operation on the volume is running.
     pub(crate) fn try_lock(&self, name: &str) -> Option<Locked> {
         self.attachment(name).try_lock_owned().ok()
+    }
+
+    /// Flushes what a pod has written to a volume.
+    pub(crate) async fn flush(&self, name: &str, uid: &str) -> Answer {
+        let Some(volume) = locked(&self.attachments).get(name).cloned() else {
+            return Answer::Failed;
+        };
+        let volume = volume.lock().await;
+        let flushed = match &volume.flusher {
+            // A pod that has lost its mount is not among those of a later one.
+            Some(flusher) if volume.pods.contains_key(uid) => flusher.ask(),
+            _ if volume.is_adopted => return Answer::Failed,
+            _ => return Answer::Later,
+        };
+        drop(volume);
+        flushed.await
     }
 
     /// Refuses further mounts.
@@ -271,9 +296,23 @@ impl Attachment {
     /// Reads from the kernel what is mounted.
     pub(crate) fn inspect(&mut self, space: &MountNamespace) -> io::Result<()> {
         let device = space.enter(|| device::mounted_at(&self.mount_point))?;
-        self.device.clone_from(&device);
-        self.synced_at = device.as_ref().map(|_| self.synced_at.unwrap_or_else(Instant::now));
+        self.set_device(device.clone(), space)?;
         self.mounted = device.map(|device| device::backing_file(&device).unwrap_or(device));
+        Ok(())
+    }
+
+    /// Records which device is mounted, and keeps a flusher for it.
+    fn set_device(&mut self, device: Option<PathBuf>, space: &MountNamespace) -> io::Result<()> {
+        if device != self.device {
+            let mount = device.clone().map(|device| flusher::Mount {
+                program: self.program.clone(),
+                space: space.clone(),
+                at: self.mount_point.clone(),
+                device,
+            });
+            self.flusher = mount.map(Flusher::start).transpose()?;
+            self.device = device;
+        }
         Ok(())
     }
 
@@ -297,8 +336,8 @@ impl Attachment {
                 })?;
                 space.enter(|| device.mount(&self.mount_point, "rw"))?;
                 tracing::info!(volume = self.name, device = %device.path.display(), "mounted a replicated volume");
-                self.device = Some(device.path.clone());
-                self.synced_at = Some(Instant::now());
+                let path = device.path.clone();
+                self.set_device(Some(path), space)?;
                 self.unmounted = None;
                 self.mounted = opened.file.file_name().map(PathBuf::from);
                 self.size_bytes = if ext4::can_grow_online() { 0 } else { opened.size_bytes };
@@ -308,20 +347,14 @@ impl Attachment {
     }
 
     pub(crate) fn unmount(&mut self, space: &MountNamespace) -> io::Result<()> {
+        self.set_device(None, space)?;
         space.enter(|| device::unmount(&self.mount_point))?;
         if self.mounted.take().is_some() {
             tracing::info!(volume = self.name, "unmounted a replicated volume");
         }
         self.unmounted = None;
-        self.device = None;
-        self.synced_at = None;
         self.pods.clear();
         Ok(())
-    }
-
-    pub(crate) fn sync(&mut self, space: &MountNamespace) -> io::Result<()> {
-        self.synced_at = Some(Instant::now());
-        space.enter(|| device::sync(&self.mount_point))
     }
 
     /// Grows the mounted file system. After a failure, the next mount tries again.

@@ -4,6 +4,9 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_objects::{Condition as Entry, PodStatus};
 
+/// The reason of the condition `Ready` of a pod that was ready until its node was not.
+pub(crate) const SUSPECTED: &str = "NodeNotReady";
+
 /// The condition type set on a ReplicaSet, and on its Deployment, when pods cannot be created.
 pub(crate) const REPLICA_FAILURE: &str = "ReplicaFailure";
 

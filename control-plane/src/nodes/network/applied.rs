@@ -5,8 +5,9 @@
 //! `GET /skiff/v1/network/applied?revision=R&timeoutMillis=T` responds with `{"revision":R,"waitingFor":["n1","server
 //! s2"]}`. It responds as soon as all consumers have caught up, or after `T` ms (default 2000, at most 10000).
 //! `waitingFor` lists the consumers that still lag. Nodes without a recent heartbeat and unreachable servers are not
-//! waited for.
+//! waited for. With `pod=UID`, `isFinishing` says whether a gateway then still has requests at that pod.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,12 +51,15 @@ struct Inner {
     peers: Peers,
     /// The revision that the gateway in this process has applied; 0 while there is no gateway.
     gateway: watch::Sender<Revision>,
+    /// The uids of the pods that have left their Services, and still have requests from that gateway.
+    finishing: watch::Sender<BTreeSet<Arc<str>>>,
 }
 
 /// The parameters of a request: the revision to wait for, and for how long.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Wanted {
     revision: Revision,
+    pod_uid: String,
     timeout: Duration,
 }
 
@@ -64,6 +68,8 @@ pub(super) struct Wanted {
 struct AppliedResponse {
     revision: u64,
     waiting_for: Vec<String>,
+    #[serde(default)]
+    is_finishing: bool,
 }
 
 impl Wanted {
@@ -84,13 +90,18 @@ impl Wanted {
             let message = format!("timeoutMillis must be at most {}", WAIT_MAX.as_millis());
             return Err(bad_request(message));
         }
-        Ok(Self { revision: Revision(revision), timeout })
+        let pod_uid = query.get("pod").unwrap_or_default().to_owned();
+        if !pod_uid.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
+            return Err(bad_request("pod must be a uid"));
+        }
+        Ok(Self { revision: Revision(revision), pod_uid, timeout })
     }
 }
 
 impl Applied {
     pub(crate) fn new(store: Store, nodes: Nodes, peers: Peers) -> Self {
-        Self(Arc::new(Inner { store, nodes, peers, gateway: watch::Sender::new(Revision(0)) }))
+        let gateway = watch::Sender::new(Revision(0));
+        Self(Arc::new(Inner { store, nodes, peers, gateway, finishing: watch::Sender::default() }))
     }
 
     /// The channel on which the gateway in this process reports the endpoint revision that it has applied.
@@ -99,21 +110,30 @@ impl Applied {
         self.0.gateway.clone()
     }
 
+    /// The channel on which it reports the pods that are finishing its requests.
+    #[must_use]
+    pub fn finishing(&self) -> watch::Sender<BTreeSet<Arc<str>>> {
+        self.0.finishing.clone()
+    }
+
     pub(super) async fn by_all(&self, wanted: Wanted) -> Response {
         let until = Instant::now() + wanted.timeout;
-        let (nodes, own, others) = tokio::join!(
+        let (nodes, mut all, others) = tokio::join!(
             self.nodes(wanted.revision, until),
-            self.own_gateway(wanted.revision, until),
-            self.other_gateways(wanted.revision, until),
+            self.own_gateway(&wanted, until),
+            self.other_gateways(&wanted, until),
         );
-        let waiting_for = nodes.into_iter().chain(own).chain(others).collect();
-        response(wanted.revision, waiting_for)
+        all.waiting_for.splice(..0, nodes);
+        all.is_finishing |= self.0.nodes.is_finishing(&wanted.pod_uid);
+        for other in others {
+            all.waiting_for.extend(other.waiting_for);
+            all.is_finishing |= other.is_finishing;
+        }
+        response::ok(&all)
     }
 
     pub(super) async fn by_gateway(&self, wanted: Wanted) -> Response {
-        let until = Instant::now() + wanted.timeout;
-        let own = self.own_gateway(wanted.revision, until).await;
-        response(wanted.revision, own.into_iter().collect())
+        response::ok(&self.own_gateway(&wanted, Instant::now() + wanted.timeout).await)
     }
 
     /// Waits for all nodes to apply the endpoints of `revision`. Returns the nodes that still lag at the deadline.
@@ -135,37 +155,45 @@ impl Applied {
         }
     }
 
-    async fn own_gateway(&self, revision: Revision, until: Instant) -> Option<String> {
+    async fn own_gateway(&self, wanted: &Wanted, until: Instant) -> AppliedResponse {
         let mut applied = self.0.gateway.subscribe();
-        let reached = applied.wait_for(|at| *at >= revision || *at == Revision(0));
+        let reached = applied.wait_for(|at| *at >= wanted.revision || *at == Revision(0));
         let reached = matches!(timeout_at(until, reached).await, Ok(Ok(_)));
-        (!reached).then(|| self.name(self.0.store.status().member))
+        let lagging = (!reached).then(|| self.name(self.0.store.status().member));
+        AppliedResponse {
+            revision: wanted.revision.0,
+            waiting_for: lagging.into_iter().collect(),
+            is_finishing: self.0.finishing.borrow().contains(wanted.pod_uid.as_str()),
+        }
     }
 
-    async fn other_gateways(&self, revision: Revision, until: Instant) -> Vec<String> {
+    async fn other_gateways(&self, wanted: &Wanted, until: Instant) -> Vec<AppliedResponse> {
         let me = self.0.store.status().member;
         let members = members::of(&self.0.store.state());
         let others = members.keys().copied().filter(|member| *member != me);
-        let queries = others.map(|member| self.query_peer(member, revision, until));
+        let queries = others.map(|member| self.query_peer(member, wanted, until));
         join_all(queries).await.into_iter().flatten().collect()
     }
 
-    /// Waits for another server's gateway to apply `revision`, and returns the server's name if the gateway still lags
-    /// at the deadline. A server that cannot be reached does not count as lagging; one that does not respond in time
-    /// does.
-    async fn query_peer(&self, member: u64, revision: Revision, until: Instant) -> Option<String> {
-        let request = gateway_request(revision, until)?;
+    /// Waits for another server's gateway to apply the revision. A server that cannot be reached does not count as
+    /// lagging; one that does not respond in time does.
+    async fn query_peer(
+        &self,
+        member: u64,
+        wanted: &Wanted,
+        until: Instant,
+    ) -> Option<AppliedResponse> {
+        let request = gateway_request(wanted, until)?;
         let exchange = async {
             let response = self.0.peers.forward(member, request).await.ok()?;
             let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX);
             let body = body.collect().await.ok()?.to_bytes();
-            serde_json::from_slice::<AppliedResponse>(&body).ok()
+            serde_json::from_slice(&body).ok()
         };
-        match timeout_at(until, exchange).await {
-            Ok(Some(answer)) => answer.waiting_for.into_iter().next(),
-            Ok(None) => None,
-            Err(_) => Some(self.name(member)),
-        }
+        timeout_at(until, exchange).await.unwrap_or_else(|_| {
+            let waiting_for = vec![self.name(member)];
+            Some(AppliedResponse { revision: wanted.revision.0, waiting_for, is_finishing: false })
+        })
     }
 
     fn name(&self, member: u64) -> String {
@@ -175,19 +203,20 @@ impl Applied {
     }
 }
 
-fn gateway_request(revision: Revision, until: Instant) -> Option<Request<Bytes>> {
+fn gateway_request(
+    Wanted { revision, pod_uid, .. }: &Wanted,
+    until: Instant,
+) -> Option<Request<Bytes>> {
     let left = until.saturating_duration_since(Instant::now()).as_millis();
-    let uri = format!("{}?revision={revision}&timeoutMillis={left}", protocol::NETWORK_GATEWAY);
+    let uri = format!(
+        "{}?revision={revision}&pod={pod_uid}&timeoutMillis={left}",
+        protocol::NETWORK_GATEWAY
+    );
     let me = Identity::server();
     let mut request = Request::new(Bytes::new());
     *request.uri_mut() = uri.parse().ok()?;
     *request.headers_mut() = headers::outgoing(&HeaderMap::new(), Some(&me))?;
     Some(request)
-}
-
-fn response(revision: Revision, waiting_for: Vec<String>) -> Response {
-    let answer = AppliedResponse { revision: revision.0, waiting_for };
-    response::ok(&answer)
 }
 
 #[cfg(test)]
@@ -201,6 +230,7 @@ mod tests {
             (Some("revision=7&timeoutMillis=10000"), Ok((7, 10_000))),
             (Some("revision=7&timeoutMillis=10001"), Err("at most 10000")),
             (Some("revision=-1"), Err("not a non-negative integer")),
+            (Some("revision=7&pod=a%26b"), Err("must be a uid")),
             (None, Err("the revision parameter is required")),
         ];
         for (query, expected) in cases {

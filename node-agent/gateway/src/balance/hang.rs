@@ -1,12 +1,15 @@
 //! Tells a request that hung from a long poll, when its client has left before the response began.
 
-use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderMap, HeaderValue};
 
 use super::Tick;
 
 /// A client that leaves sooner has changed its mind, in milliseconds.
 const PATIENCE_MIN_MS: Tick = 1_500;
+
+const EVENTS: &str = "text/event-stream";
+const GRPC: &str = "application/grpc";
 
 /// How an endpoint has answered so far.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,11 +31,18 @@ pub fn has_hung(answers: Answers, began: Tick, now: Tick) -> bool {
 /// Whether a request asks for a stream, whose response may begin only with its first message.
 #[must_use]
 pub fn asks_for_stream(headers: &HeaderMap) -> bool {
-    let starts = |name, prefix: &str| {
-        let value = headers.get(name);
-        value.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
-    };
-    starts(ACCEPT, "text/event-stream") || starts(CONTENT_TYPE, "application/grpc")
+    starts(headers.get(ACCEPT), EVENTS) || starts(headers.get(CONTENT_TYPE), GRPC)
+}
+
+/// Whether a response is a stream, whose end cannot be foreseen.
+#[must_use]
+pub fn is_stream(headers: &HeaderMap) -> bool {
+    let content_type = headers.get(CONTENT_TYPE);
+    starts(content_type, EVENTS) || starts(content_type, GRPC)
+}
+
+fn starts(value: Option<&HeaderValue>, prefix: &str) -> bool {
+    value.is_some_and(|value| value.as_bytes().starts_with(prefix.as_bytes()))
 }
 
 #[cfg(test)]

@@ -40,6 +40,12 @@ impl Drops {
         }
     }
 
+    /// How often the request was dropped.
+    #[must_use]
+    pub fn count(&self) -> u8 {
+        self.0.len().try_into().unwrap_or(u8::MAX)
+    }
+
     /// Whether an endpoint has done so twice. Then the request itself probably kills the process that handles it.
     #[must_use]
     pub fn rule_out(&self, endpoint: SocketAddr) -> bool {
@@ -68,19 +74,10 @@ pub fn is_allowed(failure: AttemptFailure, context: &RetryContext<'_>) -> bool {
     }
     match failure {
         AttemptFailure::Connect => true,
-        AttemptFailure::Stale | AttemptFailure::Broken => is_idempotent(context.method),
+        AttemptFailure::Stale | AttemptFailure::Broken => context.method.is_safe(),
         // The endpoint is probably still processing the request, so a retry would only double the load.
         AttemptFailure::TimedOut => false,
     }
-}
-
-/// Whether the method is idempotent (RFC 9110, 9.2.2).
-#[must_use]
-pub fn is_idempotent(method: &Method) -> bool {
-    matches!(
-        *method,
-        Method::GET | Method::HEAD | Method::OPTIONS | Method::TRACE | Method::PUT | Method::DELETE
-    )
 }
 
 /// The remaining retry budget of a backend, in thousandths of a retry.

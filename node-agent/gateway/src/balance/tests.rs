@@ -110,8 +110,9 @@ fn only_idempotent_requests_are_retried() {
         ("nothing was sent", AttemptFailure::Connect, Method::POST, false, true),
         ("a kept connection was closed", AttemptFailure::Stale, Method::GET, false, true),
         ("the same, but it may have been done", AttemptFailure::Stale, Method::POST, false, false),
-        ("it broke", AttemptFailure::Broken, Method::PUT, false, true),
-        ("it broke with a body", AttemptFailure::Broken, Method::PUT, true, false),
+        ("it broke", AttemptFailure::Broken, Method::GET, false, true),
+        ("it may have had an effect", AttemptFailure::Broken, Method::DELETE, false, false),
+        ("it broke with a body", AttemptFailure::Broken, Method::GET, true, false),
         ("it is slow", AttemptFailure::TimedOut, Method::GET, false, false),
     ];
     for (name, failure, method, body_used, expected) in cases {

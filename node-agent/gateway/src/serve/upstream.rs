@@ -25,10 +25,11 @@ use crate::balance::retry::Budget;
 use crate::locks::{read, write};
 use crate::route::Backend;
 
+pub(crate) use demand::Hold;
 pub(crate) use endpoint::Endpoint;
 pub(crate) use h2::{Http2Body, Http2Connection, Stream};
 pub(crate) use http1::{Http1Body, Http1Connection, Unsent};
-pub use resolve::{BackendError, Protocol, Resolved, resolve};
+pub use resolve::{BackendError, Pod, Protocol, Resolved, resolve};
 pub(crate) use socket::{Socket, UpstreamSlots};
 
 /// Maximum attempts to pick an endpoint that was not removed concurrently. Each repeat requires another endpoint
@@ -52,6 +53,7 @@ struct State {
     /// When the oldest endpoint was added.
     oldest: Tick,
     error: Option<BackendError>,
+    is_suspected: bool,
 }
 
 /// A request's use of an endpoint. It counts toward the endpoint's load until dropped.
@@ -59,6 +61,11 @@ struct State {
 pub(crate) struct Lease {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) protocol: Protocol,
+    /// Whether the backend has no other endpoint.
+    pub(crate) is_only: bool,
+    /// See [`Resolved::is_suspected`].
+    pub(crate) is_suspected: bool,
+    is_stream: bool,
 }
 
 impl Upstream {
@@ -75,9 +82,13 @@ impl Upstream {
     /// Updates the endpoints from the catalog. After this returns, removed endpoints get no new requests and their
     /// pooled connections are closed. Returns whether anything has changed.
     pub(crate) fn update_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) -> bool {
+        let service = &self.backend.service;
+        let mut all = catalog.slices_of(service).flat_map(|slice| &slice.endpoints);
+        let is_ready = all.any(|endpoint| endpoint.accepts_new_connections());
+        // A request that finds no endpoint must already know that it may wait.
+        self.demand.observe(catalog.awaited(service), is_ready);
         let has_changed = self.replace_endpoints(catalog, workers, now);
-        let mut all = catalog.slices_of(&self.backend.service).flat_map(|slice| &slice.endpoints);
-        self.demand.set_ready(all.any(|endpoint| endpoint.accepts_new_connections()));
+        self.demand.set_ready(is_ready || self.state().is_suspected);
         has_changed
     }
 
@@ -93,29 +104,27 @@ impl Upstream {
             Ok(resolved) => (resolved, None),
             Err(error) => (Resolved::default(), Some(error)),
         };
-        let is_same = before.protocol == resolved.protocol && before.error == error;
-        let addresses = before.endpoints.iter().map(|endpoint| endpoint.address);
-        if is_same && addresses.eq(resolved.addresses.iter().copied()) {
+        let is_same = before.protocol == resolved.protocol
+            && before.error == error
+            && before.is_suspected == resolved.is_suspected;
+        let pods = before.endpoints.iter().map(|endpoint| (&endpoint.address, &endpoint.pod));
+        if is_same && pods.eq(resolved.pods.iter().map(|(address, pod)| (address, pod))) {
             return false;
         }
-        let keeps = before.protocol == resolved.protocol;
-        let known = |address: &SocketAddr| {
-            let found = before.endpoints.iter().find(|endpoint| endpoint.address == *address);
-            found.filter(|_| keeps).cloned()
-        };
+        let kept =
+            if before.protocol == resolved.protocol { before.endpoints.as_slice() } else { &[] };
         // Skip slow start if there were no endpoints before, because all of them are equally new.
         let since = if before.endpoints.is_empty() { 0 } else { now };
-        let make = |address: &SocketAddr| Arc::new(Endpoint::new(*address, since, workers));
-        let endpoints: Vec<_> = resolved
-            .addresses
-            .iter()
-            .map(|address| known(address).unwrap_or_else(|| make(address)))
-            .collect();
+        let endpoint = |(address, pod): (SocketAddr, Pod)| {
+            let known = kept.iter().find(|known| known.address == address && known.pod == pod);
+            known.cloned().unwrap_or_else(|| Arc::new(Endpoint::new(address, pod, since, workers)))
+        };
+        let endpoints: Vec<_> = resolved.pods.into_iter().map(endpoint).collect();
         let is_removed =
             |endpoint: &&Arc<Endpoint>| !endpoints.iter().any(|kept| Arc::ptr_eq(kept, endpoint));
         let removed: Vec<_> = before.endpoints.iter().filter(is_removed).collect();
         // Publish the new state before retiring endpoints, so that a request that picked a retired one can pick again.
-        self.set_state(State::new(resolved.protocol, endpoints, error));
+        self.set_state(State::new(resolved.protocol, endpoints, error, resolved.is_suspected));
         for endpoint in removed {
             endpoint.retire();
         }
@@ -183,7 +192,13 @@ impl Upstream {
                 return Err(error.unwrap_or(BackendError::NoEndpoints));
             };
             endpoint.enter();
-            let lease = Lease { endpoint: Arc::clone(endpoint), protocol: state.protocol };
+            let lease = Lease {
+                endpoint: Arc::clone(endpoint),
+                protocol: state.protocol,
+                is_only: count == 1,
+                is_suspected: state.is_suspected,
+                is_stream: false,
+            };
             // If the endpoint was retired concurrently, a newer state exists. Pick again from that.
             if !lease.endpoint.is_retired() {
                 return Ok(lease);
@@ -250,19 +265,36 @@ impl Upstream {
 }
 
 impl State {
-    fn new(protocol: Protocol, endpoints: Vec<Arc<Endpoint>>, error: Option<BackendError>) -> Self {
+    fn new(
+        protocol: Protocol,
+        endpoints: Vec<Arc<Endpoint>>,
+        error: Option<BackendError>,
+        is_suspected: bool,
+    ) -> Self {
         let since = endpoints.iter().map(|endpoint| endpoint.load().since);
-        Self { protocol, oldest: since.min().unwrap_or(0), endpoints, error }
+        Self { protocol, oldest: since.min().unwrap_or(0), endpoints, error, is_suspected }
     }
 
     fn empty() -> Self {
         let error = Some(BackendError::NoEndpoints);
-        Self::new(Protocol::default(), Vec::new(), error)
+        Self::new(Protocol::default(), Vec::new(), error, false)
+    }
+}
+
+impl Lease {
+    /// Notes that the response has no foreseeable end, so that a stopping pod does not wait for it.
+    pub(crate) fn become_stream(&mut self) {
+        if !std::mem::replace(&mut self.is_stream, true) {
+            self.endpoint.begin_stream();
+        }
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        if self.is_stream {
+            self.endpoint.end_stream();
+        }
         self.endpoint.leave();
     }
 }

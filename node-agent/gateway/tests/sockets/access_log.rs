@@ -116,7 +116,7 @@ async fn each_request_is_logged_with_its_outcome() {
     let cases: [Expected; 8] = [
         good("GET /web/1?key=secret", "d/web", to(web.address), 1),
         good("HEAD /web", "d/web", to(web.address), 1),
-        good("DELETE /again", "d/again", to(again), 2),
+        good("OPTIONS /again", "d/again", to(again), 2),
         ("GET /broken", 200, text("d/broken"), to(broken), 2, text("answer-broke-off")),
         own("POST /nowhere", 404, none.clone(), "no-route"),
         own("HEAD /nowhere", 404, none.clone(), "no-route"),

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 /// A local address with no listener.
-async fn nobody() -> SocketAddr {
+pub(crate) async fn nobody() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     listener.local_addr().unwrap()
 }
@@ -169,7 +169,7 @@ async fn no_request_goes_to_an_endpoint_after_its_removal_is_acknowledged() {
 
 /// Starts a gateway, and a request whose endpoint has sent the head of its response. The endpoint sends the body
 /// through the returned socket.
-async fn half_answered_request() -> (Rig, TcpStream, JoinHandle<Answer>) {
+async fn half_answered_request(content_type: &str) -> (Rig, TcpStream, JoinHandle<Answer>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut rig = Rig::start().await;
     rig.objects(&[ingress("a", "web", json!({}))], &[]);
@@ -178,39 +178,33 @@ async fn half_answered_request() -> (Rig, TcpStream, JoinHandle<Answer>) {
     let request = tokio::spawn(get(rig.http, "h", "/"));
     let (mut pod, _) = listener.accept().await.unwrap();
     assert!(pod.read(&mut [0; 4096]).await.unwrap() > 0);
-    let head = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\n";
-    pod.write_all(head).await.unwrap();
+    let head =
+        format!("HTTP/1.1 200 OK\r\ncontent-type: {content_type}\r\ncontent-length: 4\r\n\r\n");
+    pod.write_all(head.as_bytes()).await.unwrap();
     (rig, pod, request)
 }
 
 #[tokio::test]
-async fn a_removal_is_acknowledged_after_the_requests_to_its_endpoint() {
+async fn a_removed_pod_is_reported_until_it_has_finished_its_requests() {
     for service in ["web", "other"] {
-        let (mut rig, mut pod, request) = half_answered_request().await;
+        let (mut rig, mut pod, request) = half_answered_request("text/plain").await;
         rig.objects(&[ingress("a", service, json!({}))], &[]);
-        let gateway = rig.http;
-        let answer_late = async {
-            // The route has no endpoint once the removal is applied.
-            crate::rig::until(gateway, ("h", "/"), |answer| answer.code == 503).await;
-            pod.write_all(b"late").await.unwrap();
-            std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            () = rig.services(&[]) => {}
-            () = answer_late => {}
-        }
-        // Like a program that exits at its stop signal.
-        drop(pod);
+        rig.services(&[]).await;
+        assert_eq!(rig.finishing.borrow().len(), 1, "{service}");
+        pod.write_all(b"late").await.unwrap();
         assert_eq!(request.await.unwrap().text, "late", "{service}");
+        let finished = rig.finishing.wait_for(|pods| pods.is_empty());
+        tokio::time::timeout(SOON, finished).await.unwrap().unwrap();
         rig.end().await;
     }
 }
 
 #[tokio::test]
-async fn a_long_request_does_not_prevent_the_acknowledgement_and_goes_on() {
-    let (mut rig, mut pod, request) = half_answered_request().await;
+async fn a_stream_does_not_keep_its_pod_and_goes_on() {
+    let (mut rig, mut pod, request) = half_answered_request("text/event-stream").await;
     rig.services(&[]).await;
+    let finished = rig.finishing.wait_for(|pods| pods.is_empty());
+    tokio::time::timeout(SOON, finished).await.unwrap().unwrap();
     pod.write_all(b"last").await.unwrap();
     assert_eq!(request.await.unwrap().text, "last");
     rig.end().await;

@@ -25,3 +25,4 @@ mod rig;
 mod special;
 #[cfg(test)]
 mod timeouts;
+mod waiting;

@@ -21,7 +21,7 @@ use skiff_api::{Kind, Revision};
 use skiff_client::Event;
 use skiff_gateway::config::{Config, Listen};
 use skiff_gateway::route::IngressWarning;
-use skiff_gateway::{Gateway, Objects, Sources};
+use skiff_gateway::{Applied, Gateway, Objects, PodUids, Sources};
 use skiff_network::Catalog;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -40,6 +40,7 @@ pub(crate) struct Rig {
     pub(crate) admin: SocketAddr,
     pub(crate) notes: mpsc::Receiver<IngressWarning>,
     pub(crate) applied: watch::Receiver<Revision>,
+    pub(crate) finishing: watch::Receiver<PodUids>,
     pub(crate) reports: watch::Receiver<Arc<GatewayReport>>,
     /// The ACME challenges that the gateway responds to.
     pub(crate) challenges: watch::Sender<Vec<Challenge>>,
@@ -72,13 +73,14 @@ impl Rig {
         let (catalog, catalog_seen) = watch::channel(Arc::new(Catalog::default()));
         let (told, notes) = mpsc::channel(64);
         let (applying, applied) = watch::channel(Revision(0));
+        let (finished, finishing) = watch::channel(PodUids::new());
         let (asking, asked) = watch::channel(Vec::new());
         let (reporting, reports) = watch::channel(nothing_yet);
         let sources = Sources {
             objects: objects_seen,
             catalog: catalog_seen,
             notes: told,
-            applied: applying,
+            applied: Applied { revision: applying, finishing: finished },
             challenges: asked,
             duties: watch::channel(Default::default()).1,
             reports: reporting,
@@ -92,6 +94,7 @@ impl Rig {
             admin: addresses[2],
             notes,
             applied,
+            finishing,
             reports,
             challenges: asking,
             stop,
@@ -161,7 +164,7 @@ impl Rig {
     }
 }
 
-fn service(name: &str, protocol: Option<&str>) -> Value {
+pub(crate) fn service(name: &str, protocol: Option<&str>) -> Value {
     let mut port = json!({"name": "http", "port": 80, "protocol": "TCP"});
     if let Some(protocol) = protocol {
         port["appProtocol"] = protocol.into();
@@ -170,14 +173,15 @@ fn service(name: &str, protocol: Option<&str>) -> Value {
         "spec": {"type": "ClusterIP", "clusterIP": "10.43.0.9", "ports": [port]}})
 }
 
-fn slice(name: &str, number: usize, address: SocketAddr, revision: u64) -> Value {
+pub(crate) fn slice(name: &str, number: usize, address: SocketAddr, revision: u64) -> Value {
     json!({
         "metadata": {"name": format!("{name}-{number}"), "namespace": "d",
             "resourceVersion": revision.to_string(),
             "labels": {"kubernetes.io/service-name": name}},
         "addressType": "IPv4",
         "ports": [{"name": "http", "port": address.port(), "protocol": "TCP"}],
-        "endpoints": [{"addresses": [address.ip().to_string()], "conditions": {"ready": true}}],
+        "endpoints": [{"addresses": [address.ip().to_string()], "conditions": {"ready": true},
+            "nodeName": "n", "targetRef": {"kind": "Pod", "uid": format!("{name}-{}", address.port())}}],
     })
 }
 

@@ -6,9 +6,36 @@ use skiff_api::Revision;
 
 use super::{Backend, Catalog, Endpoint, Port, ServiceKey, Slice, SlicePort};
 
+/// Why an endpoint gets new connections, from the best reason to the worst. Only the best ones that a service has do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    /// It is ready.
+    #[default]
+    Ready,
+    /// It is terminating, but still serves or is published.
+    Leaving,
+    /// It was ready until its node went silent.
+    Suspected,
+}
+
+impl Standing {
+    /// `None` if the endpoint gets no connections.
+    const fn of(endpoint: &Endpoint) -> Option<Self> {
+        if endpoint.accepts_new_connections() {
+            Some(Self::Ready)
+        } else if endpoint.terminating && (endpoint.serving || endpoint.ready) {
+            Some(Self::Leaving)
+        } else if endpoint.serving {
+            Some(Self::Suspected)
+        } else {
+            None
+        }
+    }
+}
+
 impl Catalog {
-    /// The sorted, distinct backends of a service port. These are the ready, non-terminating endpoints or, if there are
-    /// none, the terminating ones that still serve or are published. Those that are cut off come last.
+    /// The sorted, distinct backends of a service port. These are the endpoints of the best [`Standing`]. Those that are
+    /// cut off come last.
     #[must_use]
     pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
         self.backends_among(self.slices_of(service), port, |_| true)
@@ -63,6 +90,9 @@ impl Catalog {
                 port,
                 node: endpoint.node.clone(),
                 pod_name: endpoint.pod_name.clone(),
+                pod_uid: endpoint.pod_uid.clone(),
+                replicated_volumes: endpoint.replicated_volumes.clone(),
+                standing: Standing::of(endpoint).unwrap_or_default(),
             })
             .collect();
         found.sort();
@@ -78,8 +108,8 @@ impl Catalog {
     ) -> Vec<T> {
         let rank = |candidate: &T| {
             let endpoint = endpoint(candidate);
-            let is_usable = endpoint.accepts_new_connections() || endpoint.is_last_resort();
-            is_usable.then(|| (self.is_cut_off(endpoint), endpoint.terminating))
+            let standing = Standing::of(endpoint)?;
+            Some((standing == Standing::Suspected, self.is_cut_off(endpoint), standing))
         };
         let best = candidates.iter().filter_map(rank).min();
         candidates.retain(|candidate| best.is_some() && rank(candidate) == best);
@@ -101,6 +131,15 @@ impl Catalog {
             }
         }
         last.map_or(DrainState::NoEndpoint, DrainState::DrainingSince)
+    }
+
+    /// Whether one of a pod's services has no endpoint left that accepts new connections.
+    #[must_use]
+    pub fn leaves_gap(&self, namespace: &str, pod_uid: &str) -> bool {
+        let is_pod = |endpoint: &Endpoint| endpoint.pod_uid.as_deref() == Some(pod_uid);
+        self.slices_in(namespace)
+            .filter(|slice| slice.endpoints.iter().any(is_pod))
+            .any(|slice| !self.endpoints_of(&slice.service).any(Endpoint::accepts_new_connections))
     }
 }
 

@@ -9,6 +9,8 @@ use k8s_openapi::api::core::v1::{Node as WireNode, Service as WireService, Servi
 use k8s_openapi::api::discovery::v1::{Endpoint as WireEndpoint, EndpointPort, EndpointSlice};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
+use skiff_api::endpoints::{AWAITED, REPLICATED_VOLUMES};
+use skiff_api::volume::flush;
 use skiff_api::{BACK_WITHIN, Kind, Revision, WireType, replicas};
 use skiff_client::Event;
 
@@ -168,12 +170,14 @@ fn slice(wire: EndpointSlice) -> Option<Slice> {
     let namespace = wire.metadata.namespace.as_deref()?;
     let labels = wire.metadata.labels.as_ref()?;
     let holders = annotation(&wire.metadata, replicas::HOLDERS);
+    let volumes = annotation(&wire.metadata, REPLICATED_VOLUMES).unwrap_or_default();
     let service = labels.get(SERVICE_NAME)?;
     Some(Slice {
         key: ServiceKey::new(namespace, wire.metadata.name.as_deref()?),
         service: ServiceKey::new(namespace, service),
         ports: wire.ports.iter().flatten().filter_map(slice_port).collect(),
-        endpoints: wire.endpoints.iter().filter_map(endpoint).collect(),
+        endpoints: wire.endpoints.iter().filter_map(|wire| endpoint(wire, volumes)).collect(),
+        awaited: annotation(&wire.metadata, AWAITED).map(Arc::from),
         is_unrouted: labels.contains_key(PROXY_NAME) || labels.contains_key(HEADLESS),
         holders: holders.into_iter().flat_map(|list| list.split(',')).map(Arc::from).collect(),
         revision: revision(wire.metadata.resource_version.as_deref()),
@@ -188,14 +192,19 @@ fn slice_port(wire: &EndpointPort) -> Option<SlicePort> {
     })
 }
 
-fn endpoint(wire: &WireEndpoint) -> Option<Endpoint> {
+fn endpoint(wire: &WireEndpoint, volumes: &str) -> Option<Endpoint> {
     let conditions = wire.conditions.clone().unwrap_or_default();
     // A missing condition means ready. Manually created slices often omit it.
     let ready = conditions.ready.unwrap_or(true);
     let target = wire.target_ref.as_ref();
     let pod = target.filter(|target| target.kind.as_deref() == Some("Pod"));
     let text = |text: Option<&String>| text.map(|text| Arc::from(text.as_str()));
+    let pod_uid = text(pod.and_then(|pod| pod.uid.as_ref()));
+    let is_own = |entry: &&str| {
+        entry.split_once('/').is_some_and(|(uid, _)| pod_uid.as_deref() == Some(uid))
+    };
     Some(Endpoint {
+        replicated_volumes: volumes.split(',').filter(is_own).map(Arc::from).collect(),
         // All addresses of an endpoint are equivalent, and Kubernetes uses only the first.
         address: wire.addresses.first()?.parse().ok()?,
         ready,
@@ -203,7 +212,7 @@ fn endpoint(wire: &WireEndpoint) -> Option<Endpoint> {
         terminating: conditions.terminating.unwrap_or(false),
         node: text(wire.node_name.as_ref()),
         hostname: text(wire.hostname.as_ref()),
-        pod_uid: text(pod.and_then(|pod| pod.uid.as_ref())),
+        pod_uid,
         pod_name: text(pod.and_then(|pod| pod.name.as_ref())),
     })
 }
@@ -218,9 +227,9 @@ fn node(wire: WireNode) -> Option<Node> {
         Some((name.into(), value.as_str().into()))
     });
     let pod_cidr = wire.spec.and_then(|spec| spec.pod_cidr?.parse().ok());
-    let mut conditions = status.conditions.iter().flatten();
-    let is_ready =
-        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
+    let ready = status.conditions.iter().flatten().find(|condition| condition.type_ == "Ready");
+    let is_ready = ready.is_some_and(|ready| ready.status == "True");
+    let flush = addresses.iter().find(|address| address.type_ == flush::ADDRESS_TYPE);
     let has_probe = is_ready
         && addresses.iter().any(|address| address.type_ == ADDRESS_TYPE)
         && !annotations.contains_key(BACK_WITHIN);
@@ -230,6 +239,8 @@ fn node(wire: WireNode) -> Option<Node> {
         address: internal.and_then(|address| address.address.parse().ok()),
         pod_cidr,
         is_ready,
+        is_silent: ready.is_some_and(|ready| ready.status == "Unknown"),
+        flush_address: flush.and_then(|entry| entry.address.parse().ok()),
         direct: match direct {
             Some(entry) => Some(DirectRanges::read(&entry.address)),
             // A node that has not written its status yet has tested nothing.

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::text::{
-    EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, REPLICAS, RETRY, SERVED_REPLICAS,
-    SERVICES, STAMP, UNSERVED, UNSERVED_NODE_PORTS,
+    AWAITED, EGRESS, GONE, HAIRPIN, INGRESS, NODE_PORTS, NODES, REFUSAL, REPLICAS, RETRY,
+    SERVED_REPLICAS, SERVICES, STAMP, UNSERVED, UNSERVED_NODE_PORTS,
 };
 use super::{NodeView, edge};
-use crate::catalog::Cidr;
+use crate::catalog::{Cidr, Outage};
 
 /// The packet mark bit that requests masquerading in `postrouting`. It differs from Kubernetes' bits (0x4000, 0x8000),
 /// because kube-proxy may have run on this host.
@@ -32,6 +32,8 @@ pub(super) fn write(text: &mut String, table: &str, node: &NodeView) {
     let address = "type ipv4_addr . inet_proto . inet_service : verdict;";
     let port = "type inet_proto . inet_service : verdict;";
     let pod = "type ipv4_addr : verdict;";
+    let awaited =
+        format!("type ipv4_addr; flags timeout; timeout {}s;", Outage::PATIENCE.as_secs());
     let sets = [
         ("map", SERVICES, address),
         ("map", REPLICAS, "type ipv4_addr : ipv4_addr;"),
@@ -44,6 +46,7 @@ pub(super) fn write(text: &mut String, table: &str, node: &NodeView) {
         ("set", HAIRPIN, "type ipv4_addr . ipv4_addr;"),
         ("set", NODES, "type ipv4_addr;"),
         ("set", GONE, "type ipv4_addr; flags timeout; timeout 3s;"),
+        ("set", AWAITED, awaited.as_str()),
         ("set", STAMP, "type mark . mark;"),
     ];
     for (kind, name, of) in sets {
@@ -150,6 +153,10 @@ fn rejection(node: &NodeView) -> Vec<Chain> {
                 format!(
                     "ip daddr @{GONE} ct state new tcp flags & (syn | ack) == ack goto {REFUSAL}"
                 ),
+                // A pod whose port is not open yet answers a SYN with this reset.
+                format!(
+                    "tcp flags & rst == rst tcp sequence 0 ct original ip daddr @{AWAITED} drop"
+                ),
                 format!(
                     "ip daddr != 127.0.0.0/8 fib daddr type local \
                      meta l4proto . th dport vmap @{UNSERVED_NODE_PORTS}"
@@ -157,6 +164,7 @@ fn rejection(node: &NodeView) -> Vec<Chain> {
                 format!("iifname != \"{bridge}\" ip saddr {cluster} return"),
                 format!("ip daddr . meta l4proto . th dport vmap @{UNSERVED}"),
                 format!("ip daddr @{SERVED_REPLICAS} jump {RETRY}"),
+                format!("ip daddr @{AWAITED} jump {RETRY}"),
                 // A replaced table keeps its rules for the packets under way, but its maps are empty. It must not
                 // refuse them, so the refusal is in a map too. A map of ranges would keep its elements.
                 format!("ip daddr & {mask} vmap {{ {network} : goto {REFUSAL} }}"),

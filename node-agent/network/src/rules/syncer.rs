@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::awaited::Outages;
 use super::conntrack::{self, ChangedPort, Pending};
 use super::events::{self, Stamp};
 use super::{NftError, NodeView, Policies, Table, diff, hairpin, nft, reset, text};
@@ -56,6 +57,7 @@ impl RuleSyncer {
             stamp: Stamp { epoch, number: 0 },
             pending: Pending::default(),
             removed: reset::Removed::default(),
+            outages: Outages::default(),
             external_changes,
         };
         work.run().await;
@@ -101,6 +103,7 @@ struct SyncLoop {
     /// Ports with stale conntrack entries that are not deleted yet.
     pending: Pending,
     removed: reset::Removed,
+    outages: Outages,
     /// Counts changes to the table by other programs.
     external_changes: watch::Receiver<u64>,
 }
@@ -192,6 +195,9 @@ impl SyncLoop {
         let gone = self.removed.gone(&held.catalog, catalog, &changed, Instant::now().into());
         changes.extend(gone.iter().map(reset::refusal));
         self.pending.gone.extend(gone);
+        for key in &changed {
+            changes.extend(self.outages.observe(catalog, key, Instant::now().into()));
+        }
         if !changes.is_empty() {
             let script = text::transaction(&self.syncer.node.table, &changes);
             self.apply(script).await?;
@@ -206,6 +212,10 @@ impl SyncLoop {
         let table = super::table(catalog, &self.syncer.node, policies);
         self.apply(text::replace_table(&table)).await?;
         let all = || catalog.services().map(|service| &service.key);
+        for key in all() {
+            // A new table makes nobody wait.
+            self.outages.observe(catalog, key, Instant::now().into());
+        }
         self.pending.replicas = conntrack::replicas::changed(None, catalog, all());
         Ok((table, conntrack::changed_ports(None, catalog, all())))
     }

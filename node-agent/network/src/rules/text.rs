@@ -22,6 +22,8 @@ pub(super) const HAIRPIN: &str = "hairpin";
 pub(super) const NODES: &str = "nodes";
 /// Set of the endpoints whose connections are being reset. Its elements expire, because addresses are used again.
 pub(super) const GONE: &str = "gone";
+/// The set of the replica addresses at which new connections are not refused for now.
+pub(super) const AWAITED: &str = "awaited";
 /// Maps each pod with restricted egress to its policy chain.
 pub(super) const EGRESS: &str = "egress";
 /// Maps each pod with restricted ingress to its policy chain.

@@ -1,7 +1,7 @@
-//! Drains a deleted pod: before its containers are signalled, waits until no node or gateway sends it new connections.
-//! Otherwise a node with stale endpoints would send traffic to a closed port.
+//! Drains a deleted pod: before its containers are signalled, waits until no node or gateway sends it new connections,
+//! and it has finished the gateways' requests. Many programs exit at their signal without finishing them.
 //!
-//! Every wait has a timeout and counts against the pod's grace period. After a timeout, the pod stops anyway.
+//! Every wait has a timeout, after which the pod stops anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +11,11 @@ use skiff_network::Catalog;
 use skiff_network::catalog::DrainState;
 use skiff_util::Chain;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::PodWorker;
 use crate::runtime::PodRef;
-use crate::servers::Servers;
+use crate::servers::{Drain, Servers};
 use crate::sync::actions::{Stop, StopReason};
 
 /// How long to wait until this node sees that a deleted pod was removed from its Services' endpoints. That takes one
@@ -29,22 +29,36 @@ const APPLIED_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the server holds each long-poll request while waiting for all nodes to apply the new endpoints.
 const LONG_POLL: Duration = Duration::from_secs(1);
 
-/// Retry delay after a failed request.
-const RETRY: Duration = Duration::from_millis(200);
+/// How long a pod may take for its requests while other pods serve.
+const REQUESTS_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long it may take while new requests wait for its successor.
+const GAP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause between two questions to a server.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl PodWorker {
-    /// If the pod is being deleted and backs a Service, waits until it receives no new connections.
-    pub(super) async fn drain(&self, stops: &[Stop]) {
+    /// If the pod is being deleted and backs a Service, waits until it has no traffic. Returns by how much that postpones
+    /// its grace period.
+    pub(super) async fn drain(&self, stops: &[Stop]) -> Duration {
         let deleted = stops.iter().find(|stop| stop.why == StopReason::Deleted);
         let (Some(pod), Some(stop)) = (&self.desired, deleted) else {
-            return;
+            return Duration::ZERO;
         };
         // Skip `hostNetwork` pods: their clients use the node's address and are unaware of the pod.
         if stop.grace.is_zero() || pod.host_network() {
-            return;
+            return Duration::ZERO;
         }
-        let catalog = self.tools.catalog.clone();
-        until_drained(catalog, &*self.tools.servers, &self.pod, stop.grace).await;
+        let began = Instant::now();
+        let drained = until_drained(self.tools.catalog.clone(), &*self.tools.servers, &self.pod);
+        if pod.is_halting {
+            // The host waits only for the grace periods.
+            timeout(stop.grace / 2, drained).await.ok();
+            return Duration::ZERO;
+        }
+        drained.await;
+        began.elapsed()
     }
 }
 
@@ -52,23 +66,31 @@ async fn until_drained(
     catalog: watch::Receiver<Arc<Catalog>>,
     servers: &dyn Servers,
     pod: &PodRef,
-    grace: Duration,
 ) {
     let began = Instant::now();
-    // Use at most half of the grace period, and leave the rest to the containers.
-    let end = began + grace / 2;
-    let seen = timeout_at(end.min(began + SEEN_TIMEOUT), out_of_services(catalog, pod)).await;
-    let Ok(Some(revision)) = seen else {
+    let Ok(Some(revision)) = timeout(SEEN_TIMEOUT, out_of_services(catalog.clone(), pod)).await
+    else {
         return;
     };
-    let end = end.min(Instant::now() + APPLIED_TIMEOUT);
-    match timeout_at(end, in_effect(servers, revision)).await {
-        Ok(()) => {
-            tracing::debug!(%pod, waited = ?began.elapsed(), "pod drained; it receives no new connections")
+    let applied_by = Instant::now() + APPLIED_TIMEOUT;
+    let mut state = Drain::Lagging;
+    loop {
+        let leaves_gap = catalog.borrow().leaves_gap(&pod.namespace, &pod.uid);
+        let finished_by = began + if leaves_gap { GAP_TIMEOUT } else { REQUESTS_TIMEOUT };
+        let end = if state == Drain::Finishing { finished_by } else { applied_by };
+        if Instant::now() >= end {
+            tracing::warn!(%pod, waited = ?began.elapsed(), ?state, "timed out draining the pod; it may still have traffic");
+            return;
         }
-        Err(_) => {
-            tracing::warn!(%pod, waited = ?began.elapsed(), "timed out draining the pod; some nodes may still send it traffic")
+        match timeout_at(end, servers.drain(pod, revision, LONG_POLL)).await {
+            Ok(Ok(Drain::Done)) => return,
+            Ok(Ok(now)) => state = now,
+            Ok(Err(error)) => {
+                tracing::debug!(error = %Chain(&error), "cannot check whether a pod still has traffic");
+            }
+            Err(_) => continue,
         }
+        sleep_until(end.min(Instant::now() + POLL_INTERVAL)).await;
     }
 }
 
@@ -91,19 +113,6 @@ async fn out_of_services(
     }
 }
 
-async fn in_effect(servers: &dyn Servers, revision: Revision) {
-    loop {
-        match servers.applied(revision, LONG_POLL).await {
-            Ok(true) => return,
-            Ok(false) => {}
-            Err(error) => {
-                tracing::debug!(error = %Chain(&error), "cannot check which nodes have applied the endpoint change");
-                sleep(RETRY).await;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -112,11 +121,13 @@ mod tests {
     use skiff_api::{Key, Kind, Reason, Status};
     use skiff_client::{ClientError, Event};
 
+    use tokio::time::sleep;
+
     use super::*;
     use crate::servers::{ApiFuture, Presence};
 
-    /// A fake server that gives a fixed response to every `applied` request after a fixed delay.
-    struct Fixed(Option<bool>, Duration);
+    /// A fake server that gives a fixed response to every `drain` request after a fixed delay.
+    struct Fixed(Option<Drain>, Duration);
 
     impl Servers for Fixed {
         fn token<'a>(
@@ -127,7 +138,7 @@ mod tests {
             Box::pin(std::future::pending())
         }
 
-        fn applied<'a>(&'a self, _: Revision, _: Duration) -> ApiFuture<'a, bool> {
+        fn drain<'a>(&'a self, _: &'a PodRef, _: Revision, _: Duration) -> ApiFuture<'a, Drain> {
             Box::pin(async move {
                 sleep(self.1).await;
                 let status = || Status::failure(Reason::ServiceUnavailable, "away");
@@ -180,33 +191,38 @@ mod tests {
         let pod = PodRef { namespace: "d".into(), name: "p".into(), uid: "u".into() };
         let at_once = Duration::ZERO;
         let unsynced = || Arc::new(Catalog::default());
+        let done = || Fixed(Some(Drain::Done), at_once);
+        let finishing = || Fixed(Some(Drain::Finishing), at_once);
+        let mut replaced = Catalog::clone(&catalog(Some(false)));
+        let successor = json!({"metadata": {"namespace": "d", "name": "t", "labels": {"kubernetes.io/service-name": "web"}},
+            "addressType": "IPv4", "endpoints": [{"addresses": ["10.42.0.3"]}]});
+        replaced.apply(Kind::EndpointSlice, Event::Applied(successor));
+        let slow = |state, millis| Fixed(Some(state), Duration::from_millis(millis));
+        // Columns: case name, initial catalog, catalog after 500 ms, fake server, expected wait in milliseconds.
         let cases = [
-            // Columns: case name, initial catalog, catalog after 500 ms, fake server, grace period in seconds,
-            // expected wait in milliseconds.
-            ("nobody's endpoint", catalog(None), None, Fixed(Some(true), at_once), 30, 0),
-            ("all have seen it", catalog(Some(false)), None, Fixed(Some(true), at_once), 30, 0),
+            ("nobody's endpoint", catalog(None), None, done(), 0),
+            ("all have seen it", catalog(Some(false)), None, done(), 0),
             (
-                "the news come, the others take a while",
+                "the news come late",
                 catalog(Some(true)),
                 Some(catalog(Some(false))),
-                Fixed(Some(true), Duration::from_millis(300)),
-                30,
+                slow(Drain::Done, 300),
                 800,
             ),
-            ("no news", catalog(Some(true)), None, Fixed(Some(true), at_once), 30, 2000),
-            ("nothing known yet", unsynced(), None, Fixed(Some(true), at_once), 30, 2000),
+            ("no news", catalog(Some(true)), None, done(), 2000),
+            ("nothing known yet", unsynced(), None, done(), 2000),
             (
                 "somebody does not follow",
                 catalog(Some(false)),
                 None,
-                Fixed(Some(false), Duration::from_secs(1)),
-                30,
+                slow(Drain::Lagging, 1000),
                 3000,
             ),
-            ("no server answers", catalog(Some(false)), None, Fixed(None, at_once), 30, 3000),
-            ("little grace", catalog(Some(true)), None, Fixed(Some(true), at_once), 1, 500),
+            ("no server answers", catalog(Some(false)), None, Fixed(None, at_once), 3000),
+            ("a long request, while visitors wait", catalog(Some(false)), None, finishing(), 5000),
+            ("a long request, beside a successor", Arc::new(replaced), None, finishing(), 30_000),
         ];
-        for (name, first, then, servers, grace, expected) in cases {
+        for (name, first, then, servers, expected) in cases {
             let (tell, told) = watch::channel(first);
             let news = async {
                 sleep(Duration::from_millis(500)).await;
@@ -217,7 +233,7 @@ mod tests {
             };
             let began = Instant::now();
             tokio::select! {
-                () = until_drained(told, &servers, &pod, Duration::from_secs(grace)) => {}
+                () = until_drained(told, &servers, &pod) => {}
                 () = news => {}
             }
             assert_eq!(began.elapsed().as_millis(), expected, "{name}");

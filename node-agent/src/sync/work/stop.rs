@@ -43,7 +43,10 @@ impl PodWorker {
             };
             self.stop_one(stop, begun, drained.clone())
         });
-        join_all(all).await.into_iter().collect()
+        let stopped = join_all(all).await;
+        let postponed = drained.await;
+        self.stop_started = Some(first + postponed);
+        stopped.into_iter().collect()
     }
 
     /// Removes a container and its termination message file. The file may be large, and would otherwise remain until
@@ -112,12 +115,12 @@ impl PodWorker {
     }
 
     /// Stops one container. The `preStop` hook runs while the pod is being drained, and the signal is sent after both
-    /// have finished.
+    /// have finished. The drain does not count against the grace period.
     async fn stop_one(
         &self,
         stop: &Stop,
         begun: Instant,
-        drained: impl Future<Output = ()>,
+        drained: impl Future<Output = Duration>,
     ) -> Result<(), ActionError> {
         self.announce(stop);
         let hooks = match stop.why {
@@ -127,16 +130,16 @@ impl PodWorker {
             | StopReason::Finished => !stop.grace.is_zero(),
             StopReason::Orphaned | StopReason::SandboxLost | StopReason::Duplicate => false,
         };
-        let rest = || stop.grace.saturating_sub(begun.elapsed());
+        let rest = |begun: Instant| stop.grace.saturating_sub(begun.elapsed());
         let hook = async {
             if hooks {
-                self.pre_stop(stop, rest()).await;
+                self.pre_stop(stop, rest(begun)).await;
             }
         };
-        tokio::join!(hook, drained);
+        let ((), postponed) = tokio::join!(hook, drained);
         let grace = match stop.grace {
             Duration::ZERO => Duration::ZERO,
-            _ => rest().max(GRACE_MIN),
+            _ => rest(begun + postponed).max(GRACE_MIN),
         };
         if self.forces_restart(stop) {
             self.tools.pending_restarts.record(stop.id.clone());

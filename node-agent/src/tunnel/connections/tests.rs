@@ -118,6 +118,7 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
         },
         runtime,
         view: watch::channel(View::default()).1,
+        finishing: watch::Sender::default().subscribe(),
         applied: watch::channel(skiff_api::Revision(0)).1,
         connected: watch::channel(std::collections::BTreeSet::new()).0,
         servers_changed: Arc::default(),

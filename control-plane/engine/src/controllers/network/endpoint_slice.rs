@@ -8,10 +8,12 @@ mod members;
 mod project;
 #[cfg(test)]
 mod tests;
+mod visitors;
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skiff_api::endpoints::{AWAITED, REPLICATED_VOLUMES};
 use skiff_api::{Key, Kind, Object, Phase, replicas};
 use skiff_objects::{AnyObject as _, OwnerReference, Parse as _, Service};
 
@@ -115,17 +117,19 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
     }
     let value = service.parse::<Service>();
     let groups = groups(state, service, &value);
+    let members: Vec<&Member<'_>> = groups.iter().flat_map(|(_, members)| members).collect();
+    let before = slices.iter().find_map(|slice| slice.annotation(AWAITED));
+    let awaited = visitors::awaited(state, service, &members, before.as_deref());
     let holders = project::replicas(state, service, &value).map(|count| {
         result.change(with_addresses(state, service, count));
         let before = slices.iter().find_map(|slice| slice.annotation(replicas::HOLDERS));
         let before = before.unwrap_or_default();
         let before: Vec<&str> = before.split(',').collect();
-        let members = groups.iter().flat_map(|(_, members)| members).collect();
-        project::holders(state, members, count, &before).join(",")
+        project::holders(state, members.clone(), count, &before).join(",")
     });
     let drafts: Vec<Draft> = slices.iter().map(|slice| Draft::of(slice)).collect();
     let mut names: BTreeSet<String> = BTreeSet::new();
-    for (slice, content) in assignment::assign(&drafts, groups) {
+    for (slice, content) in assignment::assign(&drafts, &groups) {
         let mut draft = match slice.and_then(|index| drafts.get(index)) {
             Some(draft) => draft.clone(),
             None if accepts_new_objects(state, &key.namespace) => {
@@ -135,8 +139,13 @@ fn reconcile(state: &State, key: &Key, stamper: &mut Stamper) -> Reconciliation 
             }
             None => continue,
         };
-        if holders.is_some() || draft.value.metadata().annotations().has(replicas::HOLDERS) {
-            draft.annotate(replicas::HOLDERS, holders.as_deref());
+        let volumes = visitors::replicated_volumes(state, &members, &content.endpoints);
+        for (name, text) in
+            [(replicas::HOLDERS, &holders), (AWAITED, &awaited), (REPLICATED_VOLUMES, &volumes)]
+        {
+            if text.is_some() || draft.value.metadata().annotations().has(name) {
+                draft.annotate(name, text.as_deref());
+            }
         }
         result.change(write(draft, service, &value, &content));
     }

@@ -1,8 +1,11 @@
 //! Sends a request to an endpoint, and retries at another endpoint if the retry policy allows it.
 
+mod course;
 mod failed;
+mod gate;
 mod waiting;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,15 +15,16 @@ use http::uri::{Authority, Scheme};
 use http::{Request, Response, Uri, Version};
 use hyper::body::Body as _;
 use skiff_api::observation::RouteFault;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
-use self::failed::{Failed, client_error, endpoint_removed, failed, not_connected};
+pub(super) use self::course::{Course, Setback};
+use self::failed::{Failed, client_error, endpoint_lost, endpoint_removed, failed, not_connected};
 use self::waiting::Waiting;
 use super::retry_copy::RetryCopy;
-use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure, times};
+use super::{LocalResponse, RequestRecord, Tunnel, headers, is_failure};
 use crate::balance::affinity::Affinity;
 use crate::balance::eject::Outcome;
-use crate::balance::retry::{self, AttemptFailure, RetryContext};
+use crate::balance::retry::AttemptFailure;
 use crate::balance::{Tick, hang};
 use crate::live::LiveRoute;
 use crate::serve::Worker;
@@ -29,6 +33,22 @@ use crate::serve::upstream::{
     Endpoint, Http1Body, Http1Connection, Http2Connection, Lease, Protocol, Socket, Stream,
     Upstream,
 };
+
+/// The shortest and the longest pause between two checks whether a waiting request's pod is lost. The pause grows with the
+/// wait, so that long polls cost little.
+const LOSS_CHECK_MIN: Duration = Duration::from_millis(250);
+const LOSS_CHECK_MAX: Duration = Duration::from_secs(5);
+
+/// How one attempt is made.
+#[derive(Clone, Copy)]
+struct Manner<'a> {
+    /// The request's body, if it has one.
+    progress: Option<&'a Progress>,
+    /// Whether to open a new connection instead of using the pool.
+    is_fresh: bool,
+    /// Whether the request can be sent again if the attempt is given up.
+    is_repeatable: bool,
+}
 
 /// The context shared by all attempts of one request.
 pub(super) struct Attempts<'a> {
@@ -58,8 +78,11 @@ pub(super) enum ResponseContent {
 
 impl ProxiedResponse {
     /// Converts this into the response for the client. For an upgrade, hands the tunnel to the client connection.
-    pub(super) fn finish(self, record: RequestRecord) -> Response<Reply> {
+    pub(super) fn finish(mut self, record: RequestRecord) -> Response<Reply> {
         let (head, carried) = self.response.into_parts();
+        if matches!(carried, ResponseContent::Tunnel(_)) || hang::is_stream(&head.headers) {
+            self.lease.become_stream();
+        }
         let body = match carried {
             ResponseContent::Body(source) => {
                 Reply::proxied(source, self.lease, self.idle_timeout, record)
@@ -81,35 +104,33 @@ impl Attempts<'_> {
         request: Request<Payload>,
         record: &mut RequestRecord,
     ) -> Result<ProxiedResponse, LocalResponse> {
-        let settings = &self.live.route.settings;
-        self.upstream.earn_retry();
-        let method = request.method().clone();
+        let is_safe = request.method().is_safe();
+        let mut course = Course::new(self, request.method().clone());
         let progress = request.body().progress();
         let progress = progress.as_deref();
         let mut next = request;
-        let (mut tries, mut avoid, mut fresh) = (0_u8, None, false);
-        let mut drops = retry::Drops::default();
         loop {
-            let times = times(self.worker, self.live);
-            let lease = self
-                .upstream
-                .pick(times, avoid, self.affinity)
-                .map_err(|error| self.unavailable(error))?;
-            if drops.rule_out(lease.endpoint.address) {
-                return Err(self.error_response(AttemptFailure::Broken));
-            }
-            record.tried(lease.endpoint.address);
-            tries += 1;
-            let may_repeat = progress.is_none() && retry::is_idempotent(&method);
-            let spare = (may_repeat && tries <= settings.retries).then(|| RetryCopy::of(&next));
-            let waiting = self.wait(record, &lease, &next, progress, times.0);
-            let sent = self.once(&lease, next, progress, fresh).await;
+            let lease = course.next(record).await?;
+            let began = self.worker.shared.clock.tick();
+            let is_repeatable = progress.is_none() && course.may_repeat();
+            let spare = is_repeatable.then(|| RetryCopy::of(&next));
+            let manner =
+                Manner { progress, is_fresh: course.needs_new_connection(&lease), is_repeatable };
+            let waiting = self.wait(record, &lease, &next, progress, began);
+            let sent = match lease.protocol {
+                Protocol::Http1 => self.once_http1(&lease, next, manner).await,
+                Protocol::Http2 => self.once_http2(&lease, next, manner).await,
+            };
             waiting.end(sent.is_ok());
-            let failed = match sent {
+            let Failed { failure, request, is_endpoint_fault } = match sent {
                 Ok(response) => {
                     let bad = is_failure(response.status());
                     let outcome = if bad { Outcome::Bad } else { Outcome::Good };
-                    self.upstream.record_outcome(&lease, outcome, times.0);
+                    self.upstream.record_outcome(&lease, outcome, began);
+                    self.upstream.demand.answered();
+                    if !is_safe && !lease.endpoint.pod.replicated_volumes.is_empty() {
+                        Box::pin(self.until_saved(&lease.endpoint)).await?;
+                    }
                     return Ok(self.proxied(response, lease));
                 }
                 Err(failed) => failed,
@@ -117,41 +138,11 @@ impl Attempts<'_> {
             if let Some(refusal) = progress.and_then(client_error) {
                 return Err(refusal);
             }
-            if failed.is_endpoint_fault {
-                let now = self.worker.shared.clock.tick();
-                self.upstream.record_outcome(&lease, Outcome::Bad, now);
-            }
-            let retry_context = RetryContext {
-                method: &method,
-                body_used: progress.is_some_and(Progress::is_used),
-                tries,
-                retries_max: settings.retries,
-            };
-            let again = failed.request.or_else(|| spare?.request());
-            let may = retry::is_allowed(failed.failure, &retry_context);
-            // Retrying after a stale pooled connection adds no load to the service, so it does not use the budget.
-            let is_free = failed.failure == AttemptFailure::Stale && !fresh;
-            match again {
-                Some(again) if may && (is_free || self.upstream.spend_retry()) => next = again,
-                _ => return Err(self.error_response(failed.failure)),
-            }
-            record.retried();
-            drops.note(failed.failure, lease.endpoint.address);
-            fresh |= failed.failure == AttemptFailure::Stale;
-            avoid = failed.is_endpoint_fault.then_some(lease.endpoint.address);
-        }
-    }
-
-    async fn once(
-        &self,
-        lease: &Lease,
-        request: Request<Payload>,
-        progress: Option<&Progress>,
-        fresh: bool,
-    ) -> Result<Response<BodySource>, Failed> {
-        match lease.protocol {
-            Protocol::Http1 => self.once_http1(lease, request, progress, fresh).await,
-            Protocol::Http2 => self.once_http2(lease, request, progress, fresh).await,
+            let again = request.or_else(|| spare?.request());
+            let is_whole = again.is_some() && !progress.is_some_and(Progress::is_used);
+            let setback = Setback { failure, is_endpoint_fault, is_whole };
+            Box::pin(course.recover(lease, setback, record)).await?;
+            next = again.ok_or_else(|| self.error_response(failure))?;
         }
     }
 
@@ -200,13 +191,12 @@ impl Attempts<'_> {
         }
     }
 
-    /// Makes one attempt at one endpoint. With `fresh`, opens a new connection instead of using the pool.
+    /// Makes one attempt at one endpoint.
     async fn once_http1(
         &self,
         lease: &Lease,
         mut request: Request<Payload>,
-        progress: Option<&Progress>,
-        fresh: bool,
+        Manner { progress, is_fresh, is_repeatable }: Manner<'_>,
     ) -> Result<Response<BodySource>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
         if request.body().size_hint().exact().is_none() {
@@ -214,7 +204,7 @@ impl Attempts<'_> {
             let chunked = HeaderValue::from_static("chunked");
             request.headers_mut().insert(TRANSFER_ENCODING, chunked);
         }
-        let pooled = if fresh { None } else { endpoint.take(id) };
+        let pooled = if is_fresh { None } else { endpoint.take(id) };
         let is_pooled = pooled.is_some();
         let link = match pooled {
             Some(link) => link,
@@ -226,8 +216,13 @@ impl Attempts<'_> {
         if endpoint.is_retired() {
             return Err(endpoint_removed(request));
         }
-        let answered =
-            self.with_response_timeout(Box::pin(link.exchange(request)), progress).await?;
+        let answered = self
+            .with_response_timeout(
+                endpoint,
+                Box::pin(link.exchange(request, is_repeatable)),
+                progress,
+            )
+            .await?;
         let (response, link) = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         let pool = (Arc::clone(endpoint), id, self.worker.shared.clock);
         Ok(response.map(|body| BodySource::Driven(Http1Body::new(body, link, pool))))
@@ -237,11 +232,10 @@ impl Attempts<'_> {
         &self,
         lease: &Lease,
         mut request: Request<Payload>,
-        progress: Option<&Progress>,
-        fresh: bool,
+        Manner { progress, is_fresh, .. }: Manner<'_>,
     ) -> Result<Response<BodySource>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
-        let entered = if fresh { None } else { endpoint.enter_shared(id) };
+        let entered = if is_fresh { None } else { endpoint.enter_shared(id) };
         let is_pooled = entered.is_some();
         let stream = match entered {
             Some(stream) => stream,
@@ -254,30 +248,32 @@ impl Attempts<'_> {
             return Err(endpoint_removed(request));
         }
         self.absolute(&mut request);
-        let answered =
-            self.with_response_timeout(Box::pin(stream.exchange(request)), progress).await?;
+        let answered = self
+            .with_response_timeout(endpoint, Box::pin(stream.exchange(request)), progress)
+            .await?;
         let response = answered.map_err(|unsent| failed(unsent, is_pooled, progress))?;
         Ok(response.map(BodySource::Shared))
     }
 
     pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Http1Connection>> {
-        Http1Connection::handshake(self.connect(endpoint).await?).await
+        Http1Connection::handshake(self.connect(endpoint.address).await?).await
     }
 
     /// Opens a new HTTP/2 connection, reserves a stream on it and adds the connection to the pool.
     async fn open_shared(&self, endpoint: &Endpoint) -> std::io::Result<Stream> {
         let shared =
-            Http2Connection::handshake(self.connect(endpoint).await?, endpoint.address).await?;
+            Http2Connection::handshake(self.connect(endpoint.address).await?, endpoint.address)
+                .await?;
         // Reserve the stream before other requests can use up the connection.
         let stream = shared.enter().ok_or(std::io::ErrorKind::ResourceBusy)?;
         endpoint.share(self.worker.id, &shared);
         Ok(stream)
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> std::io::Result<Socket> {
+    async fn connect(&self, address: SocketAddr) -> std::io::Result<Socket> {
         let timeout = self.live.route.settings.connect_timeout;
         let slots = &self.worker.shared.upstream_slots;
-        Socket::connect(endpoint.address, timeout, slots).await
+        Socket::connect(address, timeout, slots).await
     }
 
     /// Converts the request to HTTP/2, which carries the host in the URI instead of a `Host` header.
@@ -293,14 +289,23 @@ impl Attempts<'_> {
         request.headers_mut().remove(TRANSFER_ENCODING);
     }
 
-    /// Waits for the response headers. The timeout restarts as long as the request body makes progress.
+    /// Whether an endpoint was given up, and its machine cannot say so.
+    fn is_lost(&self, endpoint: &Endpoint) -> bool {
+        let is_silent = |node: &str| self.worker.shared.catalog().is_silent(node);
+        endpoint.is_retired() && endpoint.pod.node.as_deref().is_some_and(is_silent)
+    }
+
+    /// Waits for the response headers, unless the endpoint is lost meanwhile. The timeout restarts as long as the request
+    /// body makes progress.
     async fn with_response_timeout<T>(
         &self,
+        endpoint: &Endpoint,
         mut answer: impl Future<Output = T> + Unpin,
         progress: Option<&Progress>,
     ) -> Result<T, Failed> {
-        let longest = self.response_timeout;
-        let mut timer = std::pin::pin!(sleep(longest));
+        let began = Instant::now();
+        let mut deadline = began + self.response_timeout;
+        let mut timer = std::pin::pin!(sleep_until(deadline.min(began + LOSS_CHECK_MIN)));
         let mut before = 0;
         loop {
             tokio::select! {
@@ -308,17 +313,25 @@ impl Attempts<'_> {
                 answered = &mut answer => return Ok(answered),
                 () = &mut timer => {}
             }
-            let bytes = progress.map_or(0, Progress::bytes);
-            if bytes <= before {
-                let by_client = progress.is_some_and(Progress::give_up);
-                return Err(Failed {
-                    failure: AttemptFailure::TimedOut,
-                    request: None,
-                    is_endpoint_fault: !by_client,
-                });
+            if self.is_lost(endpoint) {
+                return Err(endpoint_lost());
             }
-            before = bytes;
-            timer.as_mut().reset(Instant::now() + longest);
+            let now = Instant::now();
+            if now >= deadline {
+                let bytes = progress.map_or(0, Progress::bytes);
+                if bytes <= before {
+                    let by_client = progress.is_some_and(Progress::give_up);
+                    return Err(Failed {
+                        failure: AttemptFailure::TimedOut,
+                        request: None,
+                        is_endpoint_fault: !by_client,
+                    });
+                }
+                before = bytes;
+                deadline = now + self.response_timeout;
+            }
+            let pause = ((now - began) / 8).clamp(LOSS_CHECK_MIN, LOSS_CHECK_MAX);
+            timer.as_mut().reset(deadline.min(now + pause));
         }
     }
 }

@@ -57,6 +57,8 @@ pub(crate) enum LocalResponse {
     Unreachable(Backend, RouteFault),
     /// The endpoint did not respond in time.
     TimedOut(Backend),
+    /// The pod has responded, but its writes have not reached the copies of its volume.
+    NotSaved(Backend),
     /// The client requested a WebSocket, but the backend uses HTTP/2.
     Upgrade(Backend),
     /// A WebSocket upgrade request has a body.
@@ -85,6 +87,7 @@ impl LocalResponse {
             Self::Unavailable(_, error) => (StatusCode::SERVICE_UNAVAILABLE, error.reason()),
             Self::Unreachable(..) => (StatusCode::BAD_GATEWAY, "endpoint-unreachable"),
             Self::TimedOut(_) => (StatusCode::GATEWAY_TIMEOUT, "endpoint-timeout"),
+            Self::NotSaved(_) => (StatusCode::BAD_GATEWAY, "not-saved"),
             Self::Upgrade(_) => (StatusCode::BAD_GATEWAY, "no-upgrade"),
             Self::UpgradeBody => (StatusCode::BAD_REQUEST, "upgrade-with-body"),
         }
@@ -104,7 +107,7 @@ impl LocalResponse {
             }),
             Self::NoAccounts => Some(RouteFault::Configuration),
             Self::Unreachable(_, fault) => Some(*fault),
-            Self::TimedOut(_) => Some(RouteFault::Timeout),
+            Self::TimedOut(_) | Self::NotSaved(_) => Some(RouteFault::Timeout),
             Self::Upgrade(_) => Some(RouteFault::Protocol),
             Self::Method
             | Self::Host
@@ -145,6 +148,7 @@ impl LocalResponse {
             | Self::NoAccounts
             | Self::Unavailable(..)
             | Self::Unreachable(..)
+            | Self::NotSaved(_)
             | Self::Upgrade(_)
             | Self::UpgradeBody => None,
         }
@@ -179,6 +183,9 @@ impl LocalResponse {
                 format!("{backend}: no pod could be reached, or the pod closed the connection.")
             }
             Self::TimedOut(backend) => format!("{backend}: timed out waiting for a response."),
+            Self::NotSaved(backend) => format!(
+                "{backend}: the request may not have been saved: the copies of its volume have not confirmed it."
+            ),
             Self::Upgrade(backend) => {
                 format!("{backend}: WebSockets need HTTP/1.1, but the service port uses HTTP/2.")
             }
@@ -238,6 +245,7 @@ impl LocalResponse {
             | Self::Unavailable(..)
             | Self::Unreachable(..)
             | Self::TimedOut(_)
+            | Self::NotSaved(_)
             | Self::Upgrade(_)
             | Self::UpgradeBody => {}
         }

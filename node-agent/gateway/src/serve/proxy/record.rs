@@ -184,6 +184,17 @@ impl RequestRecord {
         self.count(StatusCode::GATEWAY_TIMEOUT);
     }
 
+    /// Shows the findings that the request waits, because no pod is ready. They forget it when the endpoints change.
+    pub(super) fn held(&self) {
+        self.failed(RouteFault::NoEndpoint);
+    }
+
+    /// Counts a request whose client has left while it was held, like one that has found no pod.
+    pub(super) fn left_while_held(&mut self) {
+        self.count(StatusCode::SERVICE_UNAVAILABLE);
+        self.abandoned();
+    }
+
     /// Logs that the client has left before the response began.
     pub(super) fn abandoned(&mut self) {
         if let Some(entry) = &mut self.entry {

@@ -2,7 +2,6 @@
 //! tunnel.
 
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +12,8 @@ use skiff_conn_limit::ConnectionSlot;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::attempt::{Attempts, ProxiedResponse, ResponseContent};
-use super::{LocalResponse, RequestRecord, times};
+use super::attempt::{Attempts, Course, ProxiedResponse, ResponseContent, Setback};
+use super::{LocalResponse, RequestRecord};
 use crate::balance::eject::Outcome;
 use crate::balance::retry::AttemptFailure;
 use crate::serve::Tracked;
@@ -92,7 +91,8 @@ pub(super) async fn switch(
     head.insert(header::UPGRADE, offer.clone());
     let (lease, link) = connect(attempts, record).await?;
     let now = attempts.worker.shared.clock.tick();
-    let answered = timeout(settings.response_timeout, Box::pin(link.exchange(request))).await;
+    let answered =
+        timeout(settings.response_timeout, Box::pin(link.exchange(request, false))).await;
     let Ok(Ok((response, link))) = answered else {
         attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
         let failure =
@@ -100,6 +100,7 @@ pub(super) async fn switch(
         return Err(attempts.error_response(failure));
     };
     attempts.upstream.record_outcome(&lease, Outcome::Good, now);
+    attempts.upstream.demand.answered();
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         let response =
             response.map(|body| BodySource::Driven(Http1Body::without_reuse(body, link)));
@@ -124,35 +125,21 @@ async fn connect(
     attempts: &Attempts<'_>,
     record: &mut RequestRecord,
 ) -> Result<(Lease, Box<Http1Connection>), LocalResponse> {
-    let settings = &attempts.live.route.settings;
-    attempts.upstream.earn_retry();
-    let mut avoid: Option<SocketAddr> = None;
-    for tries in 0..=settings.retries {
-        if tries > 0 {
-            if !attempts.upstream.spend_retry() {
-                break;
-            }
-            record.retried();
-        }
-        let times = times(attempts.worker, attempts.live);
-        let picked = attempts.upstream.pick(times, avoid, attempts.affinity);
-        let lease = picked.map_err(|error| attempts.unavailable(error))?;
+    let mut course = Course::new(attempts, Method::GET);
+    loop {
+        let lease = course.next(record).await?;
         if lease.protocol == Protocol::Http2 {
             return Err(LocalResponse::Upgrade(attempts.upstream.backend.clone()));
         }
-        record.tried(lease.endpoint.address);
-        match attempts.open(&lease.endpoint).await {
+        let is_endpoint_fault = match attempts.open(&lease.endpoint).await {
             Ok(link) if !lease.endpoint.is_retired() => return Ok((lease, link)),
-            Ok(_) => {}
-            Err(error) if error.kind() == ErrorKind::ResourceBusy => break,
-            Err(_) => {
-                let now = attempts.worker.shared.clock.tick();
-                attempts.upstream.record_outcome(&lease, Outcome::Bad, now);
-            }
-        }
-        avoid = Some(lease.endpoint.address);
+            Ok(_) => false,
+            Err(error) => error.kind() != ErrorKind::ResourceBusy,
+        };
+        let setback =
+            Setback { failure: AttemptFailure::Connect, is_endpoint_fault, is_whole: true };
+        Box::pin(course.recover(lease, setback, record)).await?;
     }
-    Err(attempts.error_response(AttemptFailure::Connect))
 }
 
 impl Tunnel {

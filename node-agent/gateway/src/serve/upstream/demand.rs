@@ -1,23 +1,26 @@
-//! Autoscaler support for a backend: counts requests, and holds them while no pod is ready (scale from zero). A backend
-//! without an autoscaler costs one atomic load per request.
+//! Holds a backend's requests while no pod is ready, after a loss or for a scale from zero, and counts them for its
+//! autoscaler. A backend that serves, and has none, costs two atomic loads per request.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use skiff_api::usage::{Duty, Traffic};
-use tokio::sync::{Notify, Semaphore, watch};
+use skiff_network::catalog::Outage;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 use tokio::time::{Instant, timeout};
 
 use super::BackendError;
 use crate::locks::lock;
 
 /// Maximum held requests per backend. All of them are released to the first ready pod at once.
-const HELD_MAX: usize = 256;
+const HELD_MAX: usize = 1024;
 /// Maximum time that a request is held. Most clients time out sooner.
 const HOLD_MAX: Duration = Duration::from_secs(60);
+/// How often a held request tries again if nothing changes. A restarted program opens its port without notice.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The window over which the reported rates are averaged.
 const WINDOW: Duration = Duration::from_secs(11);
 
@@ -28,6 +31,9 @@ pub(crate) struct Demand {
     holds: AtomicBool,
     /// Whether any pod is ready. Terminating pods do not count.
     ready: watch::Sender<bool>,
+    outage: Mutex<Outage>,
+    /// Whether the outage has seen a loss since the last response.
+    is_down: AtomicBool,
     hold_slots: Semaphore,
     requests: AtomicU64,
     responses: AtomicU64,
@@ -40,6 +46,24 @@ struct Recent {
     /// Requests, responses and total latency at each recent report, oldest first.
     samples: VecDeque<(Instant, [u64; 3])>,
     idle_since: Option<Instant>,
+}
+
+/// A request's place among the held ones. It keeps that until a pod has answered.
+pub(crate) struct Hold<'a> {
+    demand: &'a Demand,
+    since: Instant,
+    _slot: SemaphorePermit<'a>,
+}
+
+impl Hold<'_> {
+    /// Waits until another attempt is worth it.
+    pub(crate) async fn pause(&self) -> Result<(), BackendError> {
+        if self.since.elapsed() >= HOLD_MAX {
+            return Err(BackendError::NoEndpoints);
+        }
+        timeout(RETRY_INTERVAL, self.demand.ready.subscribe().changed()).await.ok();
+        Ok(())
+    }
 }
 
 /// Records a request's latency when dropped, so cancelled requests count too.
@@ -59,6 +83,8 @@ impl Demand {
             counts: false.into(),
             holds: false.into(),
             ready: watch::Sender::new(false),
+            outage: Mutex::default(),
+            is_down: false.into(),
             hold_slots: Semaphore::new(HELD_MAX),
             requests: 0.into(),
             responses: 0.into(),
@@ -76,6 +102,40 @@ impl Demand {
 
     pub(super) fn set_ready(&self, is_ready: bool) {
         self.ready.send_replace(is_ready);
+    }
+
+    /// Follows the service's slices.
+    pub(super) fn observe(&self, awaited: Option<&Arc<str>>, is_ready: bool) {
+        let mut outage = lock(&self.outage);
+        outage.observe(awaited, is_ready, Instant::now().into_std());
+        self.is_down.store(!is_ready, Relaxed);
+    }
+
+    /// Notes that no pod takes connections, which a gateway sees before the slices say so.
+    pub(crate) fn refused(&self) {
+        let mut outage = lock(&self.outage);
+        outage.lose(Instant::now().into_std());
+        self.is_down.store(true, Relaxed);
+    }
+
+    /// Notes a response.
+    pub(crate) fn answered(&self) {
+        if self.is_down.load(Relaxed) {
+            let mut outage = lock(&self.outage);
+            outage.regain(Instant::now().into_std());
+            self.is_down.store(false, Relaxed);
+        }
+    }
+
+    /// Whether a request that finds no pod should wait for one.
+    pub(crate) fn is_patient(&self) -> bool {
+        lock(&self.outage).until().is_some_and(|until| Instant::now().into_std() < until)
+    }
+
+    /// Takes a place among the held requests.
+    pub(crate) fn begin_hold(&self) -> Result<Hold<'_>, BackendError> {
+        let slot = self.hold_slots.try_acquire().map_err(|_| BackendError::TooManyHeld)?;
+        Ok(Hold { demand: self, since: Instant::now(), _slot: slot })
     }
 
     /// Counts a request and, if scale from zero is enabled, holds it until a pod is ready. The first held request
@@ -96,7 +156,7 @@ impl Demand {
 
     async fn hold(&self, urgent: &Notify) -> Result<(), BackendError> {
         let is_first = !self.is_held();
-        let _slot = self.hold_slots.try_acquire().map_err(|_| BackendError::TooManyHeld)?;
+        let _hold = self.begin_hold()?;
         if is_first {
             urgent.notify_one();
         }

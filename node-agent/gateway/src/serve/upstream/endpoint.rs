@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use super::h2::{Http2Connection, Stream};
 use super::http1::Http1Connection;
+use super::{Pod, Socket};
 use crate::balance::Tick;
 use crate::balance::eject::{self, History, Outcome};
 use crate::balance::hang::Answers;
@@ -24,14 +25,20 @@ const POOL_IDLE_MS: Tick = 30_000;
 /// only the request that opened them.
 const SHARED_MAX: usize = 64;
 
+/// Maximum idle connections to a pod's agent, per worker.
+const TO_AGENT_MAX: usize = 32;
+
 /// Idle connections with the time at which each became idle, most recently used last.
 type IdlePool = Vec<(Box<Http1Connection>, Tick)>;
 
 /// One address that serves a backend.
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
+    pub(crate) pod: Pod,
     since: Tick,
     open: AtomicU32,
+    /// How many of the open requests have become streams or WebSockets.
+    streams: AtomicU32,
     failures: AtomicU32,
     ejected_until: AtomicU64,
     history: Mutex<History>,
@@ -43,14 +50,19 @@ pub(crate) struct Endpoint {
     /// One pool per worker, because a connection is bound to the runtime that created it.
     kept: Box<[Mutex<IdlePool>]>,
     shared: Box<[Mutex<Vec<Http2Connection>>]>,
+    /// Idle connections to the agent that flushes the pod's volumes.
+    to_agent: Box<[Mutex<Vec<Socket>>]>,
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: SocketAddr, since: Tick, workers: usize) -> Self {
+    pub(crate) fn new(address: SocketAddr, pod: Pod, since: Tick, workers: usize) -> Self {
         Self {
             address,
+            pod,
             since,
             open: AtomicU32::new(0),
+            streams: AtomicU32::new(0),
+            to_agent: (0..workers).map(|_| Mutex::default()).collect(),
             failures: AtomicU32::new(0),
             ejected_until: AtomicU64::new(0),
             history: Mutex::default(),
@@ -91,6 +103,24 @@ impl Endpoint {
     /// Whether a request is in flight. Once this is false for a retired endpoint, it gets no further request.
     pub(crate) fn has_requests(&self) -> bool {
         self.open.load(Ordering::SeqCst) > 0
+    }
+
+    /// Like [`Self::has_requests`], without streams and WebSockets.
+    pub(crate) fn has_requests_that_end(&self) -> bool {
+        self.open.load(Ordering::SeqCst) > self.streams.load(Ordering::SeqCst)
+    }
+
+    /// Whether the last attempt at it has failed.
+    pub(crate) fn is_failing(&self) -> bool {
+        self.failures.load(Ordering::Relaxed) > 0
+    }
+
+    pub(super) fn begin_stream(&self) {
+        self.streams.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(super) fn end_stream(&self) {
+        self.streams.fetch_sub(1, Ordering::SeqCst);
     }
 
     pub(super) fn enter(&self) {
@@ -180,6 +210,20 @@ impl Endpoint {
         // Check under the lock. `retire` sets the flag before it empties the pool, so no connection is left behind.
         if !self.is_retired() && kept.len() < POOLED_MAX {
             kept.push((link, now));
+        }
+    }
+
+    /// Takes an idle connection to the pod's agent.
+    pub(crate) fn take_to_agent(&self, worker: usize) -> Option<Socket> {
+        lock(self.to_agent.get(worker)?).pop()
+    }
+
+    /// Keeps one for the next response.
+    pub(crate) fn put_back_to_agent(&self, worker: usize, socket: Socket) {
+        if let Some(mut kept) = self.to_agent.get(worker).map(lock)
+            && kept.len() < TO_AGENT_MAX
+        {
+            kept.push(socket);
         }
     }
 

@@ -53,6 +53,7 @@ pub(crate) struct Http2Body {
 impl Http2Connection {
     /// Performs the HTTP/2 handshake and spawns the task that drives the connection.
     pub(crate) async fn handshake(socket: Socket, address: SocketAddr) -> std::io::Result<Self> {
+        socket.user_timeout().set(false);
         sockopt::set_socket_keepalive(&socket.stream, true)?;
         sockopt::set_tcp_keepidle(&socket.stream, KEEPALIVE)?;
         sockopt::set_tcp_keepintvl(&socket.stream, KEEPALIVE)?;

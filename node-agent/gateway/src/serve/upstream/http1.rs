@@ -74,9 +74,10 @@ impl Http1Connection {
     pub(crate) async fn exchange(
         mut self: Box<Self>,
         request: Request<Payload>,
+        is_repeatable: bool,
     ) -> Result<(Response<Incoming>, Box<Self>), Unsent> {
         let link = &mut *self;
-        link.user_timeout.set_for_body(request.body().size_hint().exact());
+        link.user_timeout.set(is_repeatable);
         let mut answer = pin!(link.sender.try_send_request(request));
         let answered = std::future::poll_fn(|context| {
             if !link.ended {
@@ -96,8 +97,6 @@ impl Http1Connection {
             if self.ended { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
-        // A tunnel carries an unknown amount of data, so use the long TCP timeout.
-        self.user_timeout.set_for_body(None);
         let parts = self.connection.into_parts();
         (parts.io.into_inner(), parts.read_buf)
     }

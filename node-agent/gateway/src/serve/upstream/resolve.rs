@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use skiff_network::Catalog;
-use skiff_network::catalog::{Port, Protocol as Transport, Reach};
+use skiff_network::catalog::{Port, Protocol as Transport, Reach, Standing};
 
 use crate::route::{Backend, PortRef};
 
@@ -65,8 +65,21 @@ impl BackendError {
 pub struct Resolved {
     /// The protocol of the endpoints.
     pub protocol: Protocol,
-    /// The pods' addresses; at least one.
-    pub addresses: Vec<SocketAddr>,
+    /// The pods with their addresses; at least one.
+    pub pods: Vec<(SocketAddr, Pod)>,
+    /// Whether they are tried only because no pod on a node that responds is ready.
+    pub is_suspected: bool,
+}
+
+/// What is behind an address. The next pod often gets the address of the last one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Pod {
+    pub(crate) uid: Option<Arc<str>>,
+    pub(crate) node: Option<Arc<str>>,
+    /// What to ask its node before the response to an unsafe request.
+    pub(crate) replicated_volumes: Vec<Arc<str>>,
+    /// It is about to be stopped, and no other pod is ready.
+    pub(crate) is_leaving: bool,
 }
 
 /// Looks up the endpoints of a backend.
@@ -93,12 +106,17 @@ pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Backend
         protocol(port.app_protocol.as_deref())?
     };
     let backends = catalog.backends(&backend.service, port);
-    let addresses: Vec<_> =
-        backends.iter().map(|backend| SocketAddr::new(backend.address, backend.port)).collect();
-    if addresses.is_empty() {
-        return Err(BackendError::NoEndpoints);
-    }
-    Ok(Resolved { protocol, addresses })
+    let standing = backends.first().ok_or(BackendError::NoEndpoints)?.standing;
+    let pods = backends.into_iter().map(|backend| {
+        let pod = Pod {
+            uid: backend.pod_uid,
+            node: backend.node,
+            replicated_volumes: backend.replicated_volumes,
+            is_leaving: standing == Standing::Leaving,
+        };
+        (SocketAddr::new(backend.address, backend.port), pod)
+    });
+    Ok(Resolved { protocol, pods: pods.collect(), is_suspected: standing == Standing::Suspected })
 }
 
 fn protocol(named: Option<&str>) -> Result<Protocol, BackendError> {

@@ -19,18 +19,16 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub(crate) struct UserTimeout(Arc<AtomicU32>);
 
 impl UserTimeout {
-    /// `TCP_USER_TIMEOUT` in milliseconds for small requests, which a live host acknowledges immediately. Long enough
-    /// for a few retransmissions, and short enough to retry at another endpoint before the client gives up.
+    /// `TCP_USER_TIMEOUT` in milliseconds for a request that can be sent again. Long enough for a few retransmissions, and
+    /// short enough to retry at another endpoint before the client gives up.
     const SHORT_MS: u32 = 1_500;
-    /// Timeout in milliseconds for long bodies, which a busy application may read slowly.
+    /// Timeout in milliseconds for all others. Giving up would fail them, although their machine may only have paused, or
+    /// their program reads a long body slowly.
     const LONG_MS: u32 = 60_000;
 
-    /// Selects the short or long TCP timeout for a request body. A body of unknown length, or one larger than the
-    /// kernel's buffers, gets the long timeout, because it is acknowledged only as fast as the application reads it.
-    pub(super) fn set_for_body(&self, body_bytes: Option<u64>) {
-        const BUFFERED: u64 = 32 << 10;
-        let is_short = body_bytes.is_some_and(|bytes| bytes <= BUFFERED);
-        let timeout_ms = if is_short { Self::SHORT_MS } else { Self::LONG_MS };
+    /// Selects the timeout for what is sent next.
+    pub(super) fn set(&self, is_repeatable: bool) {
+        let timeout_ms = if is_repeatable { Self::SHORT_MS } else { Self::LONG_MS };
         self.0.store(timeout_ms, Ordering::Relaxed);
     }
 }
@@ -160,7 +158,7 @@ mod tests {
         let mut socket = connect().await.unwrap();
         assert!(connect().await.is_err(), "the place is taken");
         let (mut program, _) = listener.accept().await.unwrap();
-        socket.user_timeout().set_for_body(None);
+        socket.user_timeout().set(false);
         let sent = vec![1; 32 << 20];
         let sending = tokio::spawn(async move {
             let sent = socket.write_all(&sent).await;

@@ -10,12 +10,12 @@ fn upstream(endpoints: Vec<Arc<Endpoint>>) -> Upstream {
         speaks_http2: false,
     };
     let upstream = Upstream::new(backend);
-    upstream.set_state(State::new(Protocol::default(), endpoints, None));
+    upstream.set_state(State::new(Protocol::default(), endpoints, None, false));
     upstream
 }
 
 fn endpoint(number: u16, since: Tick) -> Arc<Endpoint> {
-    Arc::new(Endpoint::new(([10, 0, 0, 1], number).into(), since, 1))
+    Arc::new(Endpoint::new(([10, 0, 0, 1], number).into(), Pod::default(), since, 1))
 }
 
 #[test]

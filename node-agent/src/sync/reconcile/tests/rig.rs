@@ -157,8 +157,13 @@ impl Servers for FakeServers {
         })
     }
 
-    fn applied<'a>(&'a self, _revision: Revision, _wait: Duration) -> ApiFuture<'a, bool> {
-        Box::pin(async move { self.check().map(|()| true) })
+    fn drain<'a>(
+        &'a self,
+        _: &'a PodRef,
+        _: Revision,
+        _: Duration,
+    ) -> ApiFuture<'a, crate::servers::Drain> {
+        Box::pin(async move { self.check().map(|()| crate::servers::Drain::Done) })
     }
 
     fn needed_images<'a>(&'a self, names: &'a [String]) -> ApiFuture<'a, BTreeSet<String>> {

@@ -19,20 +19,17 @@ pub(super) struct SliceContent {
 }
 
 /// The desired contents of all slices, each with the index of an existing slice, or `None` if a new slice is needed.
-pub(super) fn assign(
-    slices: &[Draft],
-    groups: Vec<Group<'_>>,
-) -> Vec<(Option<usize>, SliceContent)> {
+pub(super) fn assign(slices: &[Draft], groups: &[Group<'_>]) -> Vec<(Option<usize>, SliceContent)> {
     let mut free: BTreeSet<usize> = (0..slices.len()).collect();
     let slices_by_group: Vec<Vec<usize>> =
         groups.iter().map(|(ports, _)| take_matching(slices, ports, &mut free)).collect();
     let mut placed = Vec::new();
-    for ((ports, members), mut group_slices) in groups.into_iter().zip(slices_by_group) {
+    for ((ports, members), mut group_slices) in groups.iter().zip(slices_by_group) {
         if group_slices.is_empty() {
             // Reuse a slice whose ports no longer match any group.
             group_slices.extend(free.pop_first());
         }
-        placed.extend(fill(slices, ports, &members, &group_slices));
+        placed.extend(fill(slices, ports.clone(), members, &group_slices));
     }
     let unused = free.into_iter().filter_map(|index| {
         let ports = ports_of(slices.get(index)?);

@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use skiff_api::{Kind, Object, PodView, ServiceView};
-use skiff_objects::{EndpointAddress, EndpointPort, Service, ServicePort, ServiceSpec};
+use skiff_api::{Kind, Object, Phase, PodView, ServiceView};
+use skiff_objects::{
+    AnyObject as _, EndpointAddress, EndpointPort, Parse as _, Pod, Service, ServicePort,
+    ServiceSpec,
+};
 
 use super::project;
+use crate::object::condition::SUSPECTED;
 use crate::policy::network::replica_count;
 use crate::state::State;
 
@@ -143,9 +147,16 @@ fn member<'a>(
         node: seen.node.as_deref(),
         hostname: named.map(|(hostname, _)| &**hostname),
         ready: publish || (seen.ready && !terminating),
-        serving: seen.ready,
+        serving: seen.ready || !terminating && is_suspected(pod, seen),
         terminating,
     }
+}
+
+/// Whether a pod was ready when its node went silent. It may still serve, so nodes try it while no other pod is ready.
+fn is_suspected(pod: &Object, seen: &PodView) -> bool {
+    let has_reason =
+        |pod: Pod| pod.condition("Ready").is_some_and(|ready| ready.reason() == SUSPECTED);
+    seen.phase == Phase::Running && has_reason(pod.parse())
 }
 
 /// Resolves a Service's ports for one pod. Named ports that the pod does not declare are skipped.

@@ -1,4 +1,4 @@
-//! Marks the pods of unreachable or not-ready nodes as lost. They are removed from their Services, and their owners
+//! Marks the pods of unreachable or not-ready nodes as lost. Their Services prefer any other pod, and their owners
 //! start replacements elsewhere. Never stops a pod. The agent's next status report clears the marks.
 
 use std::collections::BTreeSet;
@@ -88,7 +88,7 @@ fn mark(pod: &Object, node: &str, mark_lost: bool, now: Millis) -> Option<Write>
         let doubt = Condition {
             kind: "Ready",
             status: "False",
-            reason: "NodeNotReady",
+            reason: condition::SUSPECTED,
             message: "the node is unreachable or not ready",
         };
         condition::set(status, &doubt, now);

@@ -53,7 +53,12 @@ impl<'a> Volume<'a> {
                 return None;
             };
             let claim = &self.claim?.key().name;
-            let message = format!("Claim {claim} cannot be used on {node}; it moves to {next}");
+            let mut message = format!("Claim {claim} cannot be used on {node}; it moves to {next}");
+            if mode == DeletionMode::Immediate {
+                message.push_str(
+                    ". Writes of the last second before the failure may be missing, unless the program had synced them or a gateway had confirmed them",
+                );
+            }
             let note = warning(pod, SOURCE, "VolumeFailover", &message);
             let write = deletion::delete(self.state, pod, mode, None, stamper)?;
             let write = deletion::disrupted(write, note.reason, &message, self.now);

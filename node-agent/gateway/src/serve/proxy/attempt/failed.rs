@@ -37,6 +37,11 @@ pub(super) fn endpoint_removed(request: Request<Payload>) -> Failed {
     Failed { failure: AttemptFailure::Connect, request: Some(request), is_endpoint_fault: false }
 }
 
+/// The endpoint was removed because its node is silent, so no response will come.
+pub(super) const fn endpoint_lost() -> Failed {
+    Failed { failure: AttemptFailure::Stale, request: None, is_endpoint_fault: false }
+}
+
 pub(super) fn failed(unsent: Unsent, is_pooled: bool, progress: Option<&Progress>) -> Failed {
     tracing::debug!(error = %unsent.error, "request to an endpoint failed");
     let request = unsent.request.map(|request| *request);

@@ -1,4 +1,5 @@
 use serde_json::{Value, json};
+use skiff_api::endpoints::{AWAITED, REPLICATED_VOLUMES};
 use skiff_api::gateway::FIRST_ANSWER;
 use skiff_api::{Key, Kind, replicas};
 use skiff_objects::{AnyObject as _, EndpointSlice, Parse as _};
@@ -153,4 +154,54 @@ fn addresses_are_allocated_once_and_a_full_range_is_refused() {
         addresses(&world, &large).into_iter().chain(before.clone()).collect();
     assert_eq!(all.len(), 253);
     assert!(!all.contains(&[10, 43, 0, 1].into()), "a client cannot choose an address");
+}
+
+fn slice(world: &World) -> EndpointSlice {
+    world.list(Kind::EndpointSlice)[0].parse()
+}
+
+#[test]
+fn a_pod_that_was_ready_when_its_node_went_silent_still_serves() {
+    for (reason, expected) in [("NodeNotReady", true), ("ContainersNotReady", false)] {
+        let (mut world, key) = world(service("web", json!({})));
+        let mut pod = pod("auf");
+        pod["status"]["conditions"][0]["reason"] = reason.into();
+        world.put(pod);
+        world.step(&CONTROLLER, &key);
+        let slice = Value::from(slice(&world));
+        let conditions = json!({"ready": false, "serving": expected, "terminating": false});
+        assert_eq!(slice["endpoints"][0]["conditions"], conditions);
+    }
+}
+
+#[test]
+fn a_slice_is_awaited_anew_with_each_change_of_a_workload_that_wants_pods() {
+    let (mut world, key) = world(service("web", json!({})));
+    let mut found = Vec::new();
+    for (generation, replicas) in [(1, 1), (2, 1), (3, 0)] {
+        world.put(json!({"apiVersion": "apps/v1", "kind": "Deployment",
+            "metadata": {"name": "web", "namespace": "d", "generation": generation}, "spec": {"replicas": replicas}}));
+        world.step(&CONTROLLER, &key);
+        found.push(slice(&world).metadata().annotations().text(AWAITED).to_owned());
+    }
+    assert_eq!(found, ["1", "2", ""]);
+}
+
+#[test]
+fn a_slice_names_the_replicated_volumes_of_its_pods() {
+    let (mut world, key) = world(service("web", json!({})));
+    let replicated =
+        json!({"csi": {"driver": skiff_api::volume::replicated::DRIVER, "volumeHandle": "pvc-1"}});
+    for (name, mut spec) in [("a", replicated), ("b", json!({"local": {"path": "/data"}}))] {
+        spec["claimRef"] = json!({"namespace": "d", "name": name, "uid": name});
+        world.put(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}));
+        world.put(json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name, "namespace": "d", "uid": name}, "spec": {"volumeName": name}}));
+        let mut pod = pod(name);
+        pod["spec"]["volumes"] =
+            json!([{"name": "data", "persistentVolumeClaim": {"claimName": name}}]);
+        world.put(pod);
+    }
+    world.step(&CONTROLLER, &key);
+    assert_eq!(slice(&world).metadata().annotations().text(REPLICATED_VOLUMES), "a/pvc-1");
 }
