@@ -43,6 +43,7 @@ pub mod storage_hosts;
 pub mod traffic;
 pub mod ufw;
 pub mod upstream;
+pub mod visitors;
 pub mod wait;
 pub mod wireguard;
 pub mod world;

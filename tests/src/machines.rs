@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::clients::{fixture, installed};
 use crate::disk::Disk;
@@ -167,6 +167,33 @@ impl Machines {
         self.plug(number, "down");
         self.disks.get(number).into_iter().for_each(Disk::power_off);
         self.kill(number);
+    }
+
+    /// Pauses a machine, as a provider's live migration does: its processes stop, and it neither sends nor receives.
+    pub fn pause(&self, number: usize) {
+        self.hosts.set_loss(number, 100, 100);
+        Self::signal_all(number, Signal::STOP);
+    }
+
+    /// Ends the pause of a machine.
+    pub fn resume(&self, number: usize) {
+        self.hosts.set_loss(number, 0, 0);
+        Self::signal_all(number, Signal::CONT);
+    }
+
+    /// Signals the processes in a machine's cgroups, also those of its containers.
+    fn signal_all(number: usize, signal: Signal) {
+        let cgroup = Self::cgroup(number);
+        for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
+            let cgroups = fs::read_to_string(entry.path().join("cgroup")).unwrap_or_default();
+            let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
+            if let Some(pid) = pid
+                && cgroups.contains(&cgroup)
+            {
+                // It may have exited meanwhile.
+                kill_process(pid, signal).ok();
+            }
+        }
     }
 
     /// Boots a machine again if it has shut itself down, and returns whether it has.

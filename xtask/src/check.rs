@@ -17,7 +17,8 @@ const UNCHECKED_SCRIPTS: [&str; 8] = [
 ];
 
 /// The directories whose Python is linted. The other scripts are older than that rule.
-const PYTHON: [&str; 3] = [EXAMPLE, "tests/clients/applications", "tests/clients/soak"];
+const PYTHON: [&str; 4] =
+    [EXAMPLE, "tests/clients/applications", "tests/clients/ledger", "tests/clients/soak"];
 /// The Python whose types are checked too.
 const EXAMPLE: &str = "manifests/django";
 

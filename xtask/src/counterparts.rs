@@ -199,6 +199,14 @@ pub(crate) fn rsyslog() -> Done {
     install("rsyslog", &script)
 }
 
+/// Installs `bind/bin/named`, `nsupdate` and `dig`.
+pub(crate) fn bind() -> Done {
+    tools::installed("nsupdate", "bind9-dnsutils")?;
+    let script =
+        format!("{UNPACK} unpack_with_libraries '^$' bookworm bind9; wrap root/usr/sbin/named");
+    install("bind", &script)
+}
+
 /// Unpacks ufw into `ufw/root`.
 pub(crate) fn ufw() -> Done {
     tools::installed("python3", "python3")?;

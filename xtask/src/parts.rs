@@ -60,6 +60,7 @@ pub(crate) const PARTS: &[Part] = &[
     ("backups", Suites("hosts_backups::")),
     ("applications", Suites("hosts_deploy::full::applications::")),
     ("guides", Suites("hosts_deploy::full::(guides|moves)::")),
+    ("visitors", Suites("hosts_deploy::full::visitors::")),
     ("interruptions", Suites("hosts_deploy::exchange::")),
     ("deploy", Suites("hosts_(deploy|docker)::")),
     ("edge", Suites("hosts_(address|edge)::")),

@@ -104,6 +104,8 @@ pub(crate) enum Need {
     PythonServers,
     /// [`Need::Mounts`], and `xfs_io`, which shuts a file system down as a power cut does.
     PowerCuts,
+    /// BIND's DNS server, and its clients.
+    Bind,
     /// The ufw firewall.
     Ufw,
     /// `wireguard-go`, and `wg` to inspect devices.
@@ -179,6 +181,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Image(name) => counterparts::image(name),
         Need::PythonServers => counterparts::python_servers(),
         Need::PowerCuts => mounts().and_then(|()| counterparts::xfs_io()),
+        Need::Bind => counterparts::bind(),
         Need::Ufw => counterparts::ufw(),
         Need::WireguardGo => counterparts::wireguard_go(),
         Need::PreviousRelease => counterparts::previous_release(),

@@ -15,7 +15,7 @@ mv root/usr/sbin/gosu ../base/usr/local/bin
 ln -s redis-check-rdb root/usr/bin/redis-server
 
 cd ../python
-unpack_with_libraries '^libdb5|^libsqlite|^libncurses|^libreadline|^libnsl|^libtirpc' bookworm python3.11-minimal \
+unpack_with_libraries '^libdb5|^libncurses|^libreadline|^libnsl|^libtirpc' bookworm python3.11-minimal \
   libpython3.11-stdlib python3-django python3-asgiref python3-sqlparse python3-tz gunicorn python3-gunicorn \
   python3-pkg-resources python3-psycopg2 python3-rq python3-click python3-redis python3-async-timeout \
   python3-deprecated python3-wrapt python3-packaging tzdata

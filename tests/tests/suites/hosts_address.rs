@@ -1,6 +1,7 @@
 //! Tests of addresses: `--tls-san`, Services of type LoadBalancer, address pools and the virtual IP.
 
 mod balancer;
+mod dns;
 mod full;
 mod virtual_ip;
 

@@ -14,18 +14,18 @@ use skiff_tests::skiff::{CommandOutput, binary, run};
 use skiff_tests::{netns, stand_ins, wait};
 
 /// A failover on a busy machine.
-const RECOVERY_MAX: Duration = Duration::from_secs(180);
+pub(super) const RECOVERY_MAX: Duration = Duration::from_secs(180);
 
 /// Machines, and a developer's host beside them.
-struct Site {
-    dockerd: Dockerd,
-    home: tempfile::TempDir,
-    machines: Machines,
+pub(super) struct Site {
+    pub(super) dockerd: Dockerd,
+    pub(super) home: tempfile::TempDir,
+    pub(super) machines: Machines,
 }
 
 impl Site {
     /// Installs a server on each machine, with that machine's flags.
-    fn install(flags: &[&str]) -> Self {
+    pub(super) fn install(flags: &[&str]) -> Self {
         let machines = Machines::boot_with_disks(Hosts::new(flags.len() + 1), flags.len(), 3000);
         machines.download_skiff(0);
         machines.shell(0, "./skiff install server").ok();
@@ -45,7 +45,7 @@ impl Site {
     }
 
     /// Runs a script on the developer's host, which uses the server and the gateway of one machine.
-    fn shell(&self, machine: usize, script: &str) -> CommandOutput {
+    pub(super) fn shell(&self, machine: usize, script: &str) -> CommandOutput {
         let machine = machine.min(self.machines.count() - 1);
         let hosts = self.machines.hosts();
         let address = hosts.address(machine);

@@ -1,0 +1,3 @@
+FROM python:3.11-slim
+COPY ledger.py /
+CMD ["python", "/ledger.py"]

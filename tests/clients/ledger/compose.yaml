@@ -1,0 +1,13 @@
+services:
+  web:
+    build: .
+    restart: always
+    environment: {VERSION: "${VERSION:-0}", SYNCHRONOUS: "${SYNCHRONOUS:-NORMAL}"}
+    volumes: [data:/data]
+    x-skiff: {host: ledger.test, port: 8000}
+  caller:
+    build: .
+    restart: always
+    command: python /ledger.py call
+    depends_on: [web]
+volumes: {data: }
