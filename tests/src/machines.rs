@@ -171,14 +171,23 @@ impl Machines {
 
     /// Pauses a machine, as a provider's live migration does: its processes stop, and it neither sends nor receives.
     pub fn pause(&self, number: usize) {
-        self.hosts.set_loss(number, 100, 100);
+        self.connect(number, false);
         Self::signal_all(number, Signal::STOP);
     }
 
     /// Ends the pause of a machine.
     pub fn resume(&self, number: usize) {
-        self.hosts.set_loss(number, 0, 0);
+        self.connect(number, true);
         Self::signal_all(number, Signal::CONT);
+    }
+
+    /// Makes the switches pass or drop a machine's packets. Its links stay up.
+    fn connect(&self, number: usize, is_connected: bool) {
+        let percent = if is_connected { 0 } else { 100 };
+        self.hosts.set_loss(number, percent, percent);
+        if !self.disks.is_empty() {
+            self.hosts.switch_public(number, is_connected);
+        }
     }
 
     /// Signals the processes in a machine's cgroups, also those of its containers.

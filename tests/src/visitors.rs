@@ -1,4 +1,4 @@
-//! Ten visitors who write to the site of `tests/clients/ledger` and read from it, with a timeout of 30 s and no retry.
+//! Visitors who write to a site like that of `tests/clients/ledger` and read from it, with a timeout of 30 s and no retry.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,15 +11,17 @@ use http::Method;
 use serde_json::json;
 
 use crate::api::{Call, Connection};
+use crate::wait;
 
-/// How many visit at once.
-pub const COUNT: usize = 10;
 /// The site's host name.
 const HOST: &str = "ledger.test";
 /// The pause between two requests of one visitor.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Visitors stop by themselves after this time.
 const RUN_MAX: Duration = Duration::from_secs(1200);
+
+/// The time for the site to say what it has.
+const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 /// The next number to save. No test saves one twice.
 static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -46,16 +48,16 @@ pub struct Seen {
 }
 
 impl Visitors {
-    /// Visits the gateway at an IP address. Each visitor in turn saves a number with `method`, and gets the first page.
+    /// Visits the gateway at an IP address. Each visitor in turn saves a number with `method`, and gets a page.
     #[must_use]
-    pub fn start(gateway: &str, method: &Method) -> Self {
+    pub fn start(gateway: &str, count: usize, method: &Method) -> Self {
         let mut visitors = Self {
             gateway: format!("{gateway}:80"),
             seen: Arc::default(),
             stop: Arc::default(),
             threads: Vec::new(),
         };
-        for _ in 0..COUNT {
+        for _ in 0..count {
             let gateway = visitors.gateway.clone();
             let seen = Arc::clone(&visitors.seen);
             let stop = Arc::clone(&visitors.stop);
@@ -79,11 +81,15 @@ impl Visitors {
         }
         let mut seen = std::mem::take(&mut *self.seen.lock().expect("no panic"));
         let first = seen.missing.first().copied().unwrap_or_default();
-        let saved =
-            block_on(send(&self.gateway, &mut None, &Call::get(&format!("/saved/{first}"))));
-        let saved = saved.unwrap_or_else(|why| panic!("{why}, after: {seen}"));
-        for number in saved.split_whitespace() {
-            seen.missing.remove(&number.parse().expect("a number"));
+        let call = Call::get(&format!("/saved/{first}"));
+        let saved = wait::until("the site lists its numbers", ANSWER_MAX, || {
+            block_on(send(&self.gateway, &mut None, &call))
+        });
+        // A power cut may leave zeros in a file.
+        for number in
+            saved.split(|c: char| !c.is_ascii_digit()).filter_map(|word| word.parse().ok())
+        {
+            seen.missing.remove(&number);
         }
         seen
     }
@@ -120,7 +126,7 @@ async fn visit(gateway: &str, method: &Method, seen: &Mutex<Seen>, stop: &Atomic
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let save =
             Call { method: method.clone(), ..Call::post(&format!("/save/{number}"), &json!({})) };
-        for (call, saves) in [(save, Some(number)), (Call::get("/"), None)] {
+        for (call, saves) in [(save, Some(number)), (Call::get("/page"), None)] {
             let began = Instant::now();
             let outcome = send(gateway, &mut open, &call).await;
             {

@@ -96,6 +96,9 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || ["deploy", "busy", "policies"].iter().any(|name| names.contains(name)) {
         needs.extend([Need::Nodes, Need::Buildx, Need::DockerCompose]);
     }
+    if all || names.contains(&"gate") {
+        needs.extend([Need::Nodes, Need::Buildx, Need::Mounts, Need::StandIns]);
+    }
     if all || names.contains(&"streams") {
         needs.push(Need::Clients);
     }

@@ -202,8 +202,9 @@ pub(crate) fn rsyslog() -> Done {
 /// Installs `bind/bin/named`, `nsupdate` and `dig`.
 pub(crate) fn bind() -> Done {
     tools::installed("nsupdate", "bind9-dnsutils")?;
-    let script =
-        format!("{UNPACK} unpack_with_libraries '^$' bookworm bind9; wrap root/usr/sbin/named");
+    let script = format!(
+        "{UNPACK} unpack_with_libraries '^$' bookworm bind9 bind9-libs; wrap root/usr/sbin/named"
+    );
     install("bind", &script)
 }
 

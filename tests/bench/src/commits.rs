@@ -9,6 +9,7 @@ use skiff_tests::postgres::{self, Client, UP_MAX};
 use skiff_tests::skiff::run;
 use skiff_tests::storage_hosts::{HOSTS, StorageHosts};
 use skiff_tests::wait;
+use skiff_tests::world::World;
 
 use crate::relay::{self, RoundTrip};
 use crate::report::{Row, ratios};
@@ -27,7 +28,7 @@ const SETTINGS: &str = "-c shared_buffers=128MB -c min_wal_size=400MB -c max_wal
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let hosts = StorageHosts::start(None);
     let round_trip = RoundTrip::default();
-    delay_replication(&hosts, &round_trip);
+    delay_replication(&hosts.world, &round_trip);
     (0..HOSTS).for_each(|host| postgres::import_image(&hosts.world.docker(host)));
     let clients = [start(&hosts, NAMES[0], "replicated"), start(&hosts, NAMES[1], "local")];
     start_standby(&hosts, &clients[1], &round_trip);
@@ -57,9 +58,9 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
 }
 
 /// Redirects the connections to each host's replication port through a relay.
-fn delay_replication(hosts: &StorageHosts, round_trip: &RoundTrip) {
-    let network = hosts.world.hosts();
-    let nodes = hosts.world.cluster.api().get("/api/v1/nodes");
+pub(crate) fn delay_replication(world: &World, round_trip: &RoundTrip) {
+    let network = world.hosts();
+    let nodes = world.cluster.api().get("/api/v1/nodes");
     let mut rules = String::new();
     for (host, node) in items(&nodes).enumerate() {
         let address = network.address(host);

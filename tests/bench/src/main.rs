@@ -14,6 +14,7 @@ mod diagnostics;
 mod dns;
 mod failover;
 mod fairness;
+mod gate;
 mod gateway;
 mod httproute;
 mod instructions;
@@ -61,7 +62,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 39] = [
+const BENCHES: [Bench; 40] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -103,6 +104,7 @@ const BENCHES: [Bench; 39] = [
         with: Some("volume"),
         measure: |options| commits::rows(options.rounds),
     },
+    bench("gate", |options| gate::rows(options.rounds)),
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("https", |options| gateway::https::rows(options.rounds)),
     Bench {

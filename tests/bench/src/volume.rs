@@ -1,12 +1,15 @@
-//! Compares the class `replicated` with `local` in alternating rounds, also during a scrub.
+//! Compares the class `replicated` with `local` in alternating rounds, also during a scrub and without the flush of each second.
 //! Both copies share this machine's disk and processors.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::time::Instant;
 
+use rustix::process::{Pid, Signal, kill_process};
 use skiff_tests::cluster::copies;
 use skiff_tests::postgres::Client;
+use skiff_tests::skiff::run;
 use skiff_tests::storage_hosts::{HOSTS, StorageHosts};
 
 use crate::machine;
@@ -23,7 +26,7 @@ const SYNCS: u64 = 300;
 
 /// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
-    let hosts = StorageHosts::start(None);
+    let mut hosts = StorageHosts::start(None);
     for class in CLASSES {
         drop(hosts.start_postgres(class, class, SCALE));
     }
@@ -34,11 +37,13 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     let dirs = [hosts.data_dir(0), hosts.mount_point(&volume).expect("a mount").join("data")];
     let (mut rates, mut latencies) = ([vec![], vec![]], [vec![], vec![]]);
     let mut scrubbed = Vec::new();
+    let mut unflushed = Vec::new();
     for _ in 0..rounds {
         for class in [0, 1] {
             rates[class].push(pgbench(&clients[class]));
             latencies[class].push(sync_millis(&dirs[class]));
         }
+        unflushed.push(without_flushes(&mut hosts, volume.primary, || pgbench(&clients[1])));
         scrubbed.push(during_scrubs(&hosts, || pgbench(&clients[1])));
     }
     assert_eq!(hosts.wait_until_in_sync(CLAIM), volume, "both copies stayed in sync");
@@ -49,6 +54,10 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     }
     let relative = ratios(&rates[1], &rates[0]);
     rows.push(Row::new("pgbench, replicated to local", "x", &relative).at_least(0.65));
+    let relative = ratios(&rates[1], &unflushed);
+    rows.push(
+        Row::new("pgbench, with a flush each second to without", "x", &relative).at_least(0.95),
+    );
     let relative = ratios(&scrubbed, &rates[1]);
     rows.push(Row::new("pgbench, during a scrub to without", "x", &relative).at_least(0.9));
     rows.push(Row::new("volume process, peak memory", "MB", &[peak_mb(&hosts)]).at_most(32.0));
@@ -59,6 +68,19 @@ pub(crate) fn pgbench(client: &Client) -> f64 {
     let rate = client.pgbench(CLIENTS, SECONDS).expect("pgbench");
     client.sql("checkpoint").expect("a checkpoint");
     rate
+}
+
+/// Runs `work` while the process that flushes a host's volume is stopped.
+fn without_flushes(hosts: &mut StorageHosts, host: usize, work: impl FnOnce() -> f64) -> f64 {
+    let agent = hosts.world.cluster.agent(&format!("n{host}")).pid().as_raw_nonzero().to_string();
+    let found =
+        run(Command::new("pgrep").args(["--parent", &agent, "--exact", "skiff-flush"])).ok();
+    let flusher =
+        found.trim().parse().ok().and_then(Pid::from_raw).expect("the agent's one flusher");
+    kill_process(flusher, Signal::STOP).expect("stop the flusher");
+    let result = work();
+    kill_process(flusher, Signal::CONT).expect("continue the flusher");
+    result
 }
 
 /// Runs `work` while one scrub follows another.

@@ -2,7 +2,7 @@ services:
   web:
     build: .
     restart: always
-    environment: {VERSION: "${VERSION:-0}", SYNCHRONOUS: "${SYNCHRONOUS:-NORMAL}"}
+    environment: {VERSION: "${VERSION:-0}"}
     volumes: [data:/data]
     x-skiff: {host: ledger.test, port: 8000}
   caller:

@@ -23,7 +23,7 @@ class Ledger:
         self.lock = threading.Lock()
         self.database = sqlite3.connect(DATA / "site.db", isolation_level=None, check_same_thread=False)
         self.database.execute("PRAGMA journal_mode = WAL")
-        self.database.execute(f"PRAGMA synchronous = {os.environ['SYNCHRONOUS']}")
+        self.database.execute("PRAGMA synchronous = NORMAL")
         self.database.execute("CREATE TABLE IF NOT EXISTS saved (number INTEGER)")
         descriptor = os.open(DATA / "marks", os.O_RDWR | os.O_CREAT)
         os.ftruncate(descriptor, NUMBERS_MAX)
@@ -52,6 +52,7 @@ class Ledger:
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     wbufsize = -1
+    disable_nagle_algorithm = True
 
     def do_POST(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
@@ -61,6 +62,8 @@ class Handler(BaseHTTPRequestHandler):
             self.server.ledger.save(int(number))
         elif action == "insert":
             self.server.ledger.insert(int(number))
+        elif action == "synchronous":
+            self.server.ledger.database.execute(f"PRAGMA synchronous = {int(number)}")
         elif action == "saved":
             text = " ".join(map(str, self.server.ledger.saved(int(number))))
         elif action == "sleep":

@@ -33,6 +33,19 @@ spec: {type: NodePort, selector: {app: db}, ports: [{port: 5432, nodePort: 30432
 ---
 apiVersion: v1
 kind: Service
+metadata: {name: ledger}
+spec: {selector: {app: db}, ports: [{port: 80}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: ledger, annotations: {gateway.skiff.io/rewrite-target: /cgi-bin/ledger.sh/$1}}
+spec:
+  rules:
+    - host: ledger.test
+      http: {paths: [{path: /(.*), pathType: ImplementationSpecific, backend: {service: {name: ledger, port: {number: 80}}}}]}
+---
+apiVersion: v1
+kind: Service
 metadata: {name: slow}
 spec: {selector: {app: slow}, ports: [{port: 80}]}
 ---

@@ -39,6 +39,8 @@ pub(super) struct Lab {
     pub firewalls: [Option<Ufw>; 3],
     pub receiver: Receiver,
     pub seed: u64,
+    /// When machines have resumed from a pause, in seconds on the clock of `writer.sh`.
+    pub resumptions: Vec<f64>,
     minio: LazyCell<Minio>,
     is_bucket_failing: Arc<AtomicBool>,
     timeline: Timeline,
@@ -54,6 +56,7 @@ impl Lab {
             is_bucket_failing: Arc::default(),
             minio: LazyCell::new(Minio::start),
             operator: 0,
+            resumptions: Vec::new(),
             firewalls: Default::default(),
             seed,
         };
@@ -131,6 +134,15 @@ impl Lab {
         self.note("  lifted");
     }
 
+    /// Pauses a whole machine for a while.
+    pub(super) fn pause(&mut self, machine: usize, seconds: u64) {
+        self.machines.pause(machine);
+        wait::pause(Duration::from_secs(seconds));
+        let uptime = fs::read_to_string("/proc/uptime").expect("the uptime");
+        self.resumptions.extend(uptime.split(' ').next().and_then(|time| time.parse::<f64>().ok()));
+        self.machines.resume(machine);
+    }
+
     pub(super) fn fail_bucket(&self, is_failing: bool) {
         self.is_bucket_failing.store(is_failing, Ordering::Relaxed);
     }
@@ -192,7 +204,7 @@ impl Lab {
         load
     }
 
-    /// PostgreSQL, with a second container that logs its writes to the claim.
+    /// PostgreSQL, with a container that logs its writes to the claim, and a site that writes to it and never syncs.
     fn database_set(&self) -> Value {
         let is_alone = self.machines.count() == 1;
         let class = if is_alone { "local" } else { "replicated" };
@@ -201,7 +213,9 @@ impl Lab {
         spec["containers"][0]["name"] = json!("db");
         let writer = json!({"name": "writer", "image": given::BUSYBOX, "command": ["sh", "/soak/writer.sh", "db", "/data/writer"],
             "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "soak", "mountPath": "/soak", "readOnly": true}]});
-        spec["containers"] = json!([spec["containers"][0], writer]);
+        let ledger = json!({"name": "ledger", "image": given::BUSYBOX, "command": ["sh", "-c", "trap exit TERM; httpd -f -h /www & wait"],
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}, {"name": "soak", "mountPath": "/www/cgi-bin", "readOnly": true}]});
+        spec["containers"] = json!([spec["containers"][0], writer, ledger]);
         spec["volumes"] = json!([{"name": "soak", "hostPath": {"path": "/soak"}}]);
         set
     }

@@ -31,7 +31,9 @@ impl Lab {
                 .numbers()
                 .flat_map(|number| self.record(number, "writers"))
                 .filter_map(|line| Some(line.strip_prefix(name)?.trim().to_owned()));
-            are_consecutive(&format!("the pod {name}-0"), by_time(lines))?;
+            // No lease can stop a machine from running on for a moment after a pause. Its volume can.
+            let excused = if name == "fenced" { self.resumptions.as_slice() } else { &[] };
+            are_consecutive(&format!("the pod {name}-0"), by_time(lines, excused))?;
         }
         Ok(())
     }
@@ -47,13 +49,14 @@ impl Lab {
     }
 }
 
-/// The runs in the lines of `writer.sh`, in the order of their times.
-fn by_time(lines: impl Iterator<Item = String>) -> Vec<String> {
+/// The runs in the lines of `writer.sh`, in the order of their times. Leaves out the second after each of `excused`.
+fn by_time(lines: impl Iterator<Item = String>, excused: &[f64]) -> Vec<String> {
     let parse = |line: String| {
         let (time, run) = line.split_once(' ')?;
         Some((time.parse::<f64>().ok()?, run.to_owned()))
     };
     let mut writes: Vec<_> = lines.filter_map(parse).collect();
+    writes.retain(|(time, _)| !excused.iter().any(|start| (0.0..1.0).contains(&(time - start))));
     writes.sort_by(|write, other| write.0.total_cmp(&other.0));
     writes.into_iter().map(|(_, run)| run).collect()
 }

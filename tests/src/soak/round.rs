@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use http::Method;
 use serde_json::Value;
 
 use super::Invariant::{Closed, Heals, Honest, Safe};
@@ -15,6 +16,7 @@ use super::neighbour::Inside;
 use super::schedule::{Plan, Target};
 use crate::cluster::text;
 use crate::postgres::Load;
+use crate::visitors::Visitors;
 use crate::wait;
 
 /// The time within which a fault is named, the stack fails over, and everything works after a fault.
@@ -23,6 +25,8 @@ pub(super) const LIMIT: Duration = Duration::from_secs(60);
 const QUIET_LIMIT: Duration = Duration::from_secs(300);
 /// A node that stays unreachable for five minutes loses its pods.
 const TOLERATED: Duration = Duration::from_secs(280);
+/// How many write to the site that never syncs. More would leave the cluster too little of the processors.
+const VISITORS: usize = 2;
 pub(super) const POLL: Duration = Duration::from_secs(1);
 
 pub(super) struct Round<'a> {
@@ -53,10 +57,12 @@ impl<'a> Round<'a> {
             }
         }
         let course = Course::new(&round, plan, number);
+        let gateway = round.lab.hosts().address(round.lab.operator);
+        let visitors = Visitors::start(&gateway, VISITORS, &Method::POST);
         let began = Instant::now();
         let hits = round.lab.inject(&round.faults);
         round.watch(course, if hits == 0 { Some(POLL) } else { plan.length })?;
-        round.recover(began.elapsed())?;
+        round.recover(began.elapsed(), visitors)?;
         Ok(hits)
     }
 
@@ -123,7 +129,7 @@ impl<'a> Round<'a> {
             && !is_held
     }
 
-    fn recover(&self, length: Duration) -> Result<(), Violation> {
+    fn recover(&self, length: Duration, visitors: Visitors) -> Result<(), Violation> {
         let lab = &*self.lab;
         let lifted = Instant::now();
         lab.on_all("rm -f /soak/job");
@@ -136,6 +142,7 @@ impl<'a> Round<'a> {
         // A Job that the fault has failed is a true finding.
         lab.insist(&format!("skiff delete job {} --ignore-not-found", self.job));
         Safe.check(self.is_safe())?;
+        Safe.check(self.has_kept_visitors_writes(visitors))?;
         Safe.check(self.was_gentle(length))?;
         if self.any_has(Property::Damages) {
             Safe.check(lab.hides_damage())?;
@@ -169,6 +176,15 @@ impl<'a> Round<'a> {
         // A lost commit stays lost, so repeating the check only passes over broken connections.
         let acknowledged = self.load.acknowledged();
         within(LIMIT, || lab.database(lab.operator).check(&acknowledged).map(drop))
+    }
+
+    /// One machine has no copies, and loses unsynced writes in a power cut as Docker does.
+    fn has_kept_visitors_writes(&self, visitors: Visitors) -> Check {
+        let seen = visitors.finish();
+        self.lab.note(&format!("  visitors: {seen}"));
+        require(seen.missing.is_empty() || self.lab.machines.count() == 1, || {
+            format!("the site has lost the confirmed numbers {:?}", seen.missing)
+        })
     }
 
     /// Whether the first faulty machine's pod of `slow` was treated as its faults allow.

@@ -32,6 +32,12 @@ mod full {
     }
 
     #[test]
+    fn visitors_lose_nothing_through_pauses_and_cuts() {
+        let rounds = "paused-2s:1,paused-5s:1,paused-30s:1,cable:6,power-cut:10";
+        assert_eq!(campaign(&format!("--seed 104 --fault {rounds}")).unwrap(), 5);
+    }
+
+    #[test]
     fn uninstalling_stops_pods_in_order() {
         assert_eq!(campaign("--seed 103 --fault uninstalled").unwrap(), 1);
     }

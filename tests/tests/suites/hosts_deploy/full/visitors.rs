@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use http::Method;
 use skiff_tests::clients::fixture;
 use skiff_tests::skiff::run;
-use skiff_tests::visitors::{self, Seen, Visitors};
+use skiff_tests::visitors::{Seen, Visitors};
 use skiff_tests::{stand_ins, wait};
 
 use super::machines::{RECOVERY_MAX, Site};
 
+const VISITORS: usize = 10;
 const COPIES: &str =
     "echo 'volumes: {data: {x-skiff: {copies: 2, size: 600m}}}' >compose.override.yaml";
 
@@ -77,7 +78,8 @@ impl Ledger {
     }
 
     fn during(&mut self, event: &str, method: &Method, act: impl FnOnce(&mut Self)) -> Seen {
-        let visitors = Visitors::start(&self.site.machines.hosts().address(self.gateway), method);
+        let visitors =
+            Visitors::start(&self.site.machines.hosts().address(self.gateway), VISITORS, method);
         pass(2);
         act(self);
         self.settle();
@@ -119,7 +121,7 @@ fn assert_unnoticed(seen: &Seen) {
 /// Each visitor had at most one request at the process that was lost.
 fn assert_only_sent_ones_failed(seen: &Seen) {
     let was_sent = |failure: &String| failure.contains(" 502 ");
-    assert!(seen.failures.len() <= visitors::COUNT && seen.failures.iter().all(was_sent), "{seen}");
+    assert!(seen.failures.len() <= VISITORS && seen.failures.iter().all(was_sent), "{seen}");
     assert!(seen.missing.is_empty(), "{seen}");
 }
 
