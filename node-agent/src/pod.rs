@@ -31,6 +31,8 @@ use crate::runtime::{PodRef, Protocol};
 
 /// Kubernetes' default for `terminationGracePeriodSeconds`.
 const GRACE_DEFAULT: Duration = Duration::from_secs(30);
+/// The time after which Docker kills a stopping container.
+const DOCKER_GRACE: Duration = Duration::from_secs(10);
 
 /// The longest grace period that a pod gets when its host or Docker shuts down.
 pub const SHUTDOWN_GRACE_MAX: Duration = Duration::from_secs(600);
@@ -125,10 +127,11 @@ impl DesiredPod {
             uid: meta.uid.as_deref()?.into(),
         };
         let grace = spec.termination_grace_period_seconds.map_or(GRACE_DEFAULT, seconds);
-        let deletion = meta
-            .deletion_timestamp
-            .as_ref()
-            .map(|_| meta.deletion_grace_period_seconds.map_or(grace, seconds));
+        let options = skiff_node_contract::compose::Options::of(&wire);
+        let deletion = meta.deletion_timestamp.as_ref().map(|_| {
+            let given = meta.deletion_grace_period_seconds.map_or(grace, seconds);
+            if options.stops_promptly && given == grace { DOCKER_GRACE.min(grace) } else { given }
+        });
         let status = wire.status.as_ref();
         let ephemeral: Vec<_> = spec
             .ephemeral_containers
@@ -138,8 +141,7 @@ impl DesiredPod {
             .collect();
         let mut parts = parts(spec, &ephemeral, status);
         if let Some(first) = parts.iter_mut().find(|part| part.role == Role::Main) {
-            first.has_readiness |=
-                skiff_node_contract::compose::Options::of(&wire).image_health.is_some();
+            first.has_readiness |= options.image_health.is_some();
             first.has_readiness |= skiff_node_contract::answer::Check::of(&wire).is_some();
         }
         Some(Self {

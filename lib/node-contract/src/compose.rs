@@ -60,6 +60,9 @@ pub struct Options {
     /// Keep the container's streams from its start, for the first client that attaches.
     #[serde(skip_serializing_if = "is_default")]
     pub attached: bool,
+    /// Visitors wait while the pod stops, and its file names no grace period. It gets Docker's, unless a command names one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stops_promptly: bool,
     /// The image whose files an empty volume gets, in place of the container's.
     #[serde(skip_serializing_if = "is_default")]
     pub files_from: Option<ImageSource>,

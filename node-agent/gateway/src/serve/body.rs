@@ -184,7 +184,7 @@ pub(crate) struct Proxied {
     idle_timer: IdleTimer,
     record: RequestRecord,
     // Counts the request at its endpoint until the body has ended.
-    _lease: Lease,
+    lease: Lease,
 }
 
 /// The upstream connection from which a response body is read.
@@ -218,7 +218,7 @@ impl Reply {
             source,
             idle_timer: IdleTimer::new(idle_timeout),
             record,
-            _lease: lease,
+            lease,
         }))
     }
 }
@@ -243,6 +243,9 @@ impl Proxied {
                 if self.idle_timer.poll_expired(context).is_ready() {
                     self.record.aborted();
                     return Poll::Ready(Some(Err(BodyError::IdleTimeout)));
+                }
+                if self.lease.poll_cut(context).is_ready() {
+                    return Poll::Ready(Some(Err(BodyError::Broken)));
                 }
             }
         }

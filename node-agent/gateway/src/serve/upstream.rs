@@ -10,10 +10,14 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, RwLock};
+use std::task::{Context, Poll};
 
+use futures_util::future::{Fuse, FutureExt as _};
 use skiff_api::usage::Traffic;
 use skiff_network::Catalog;
 
@@ -65,7 +69,17 @@ pub(crate) struct Lease {
     pub(crate) is_only: bool,
     /// See [`Resolved::is_suspected`].
     pub(crate) is_suspected: bool,
-    is_stream: bool,
+    /// Set if the response is a stream.
+    stream_end: Option<StreamEnd>,
+}
+
+/// Completes when a stream is to be cut.
+struct StreamEnd(Fuse<Pin<Box<dyn Future<Output = ()> + Send + Sync>>>);
+
+impl fmt::Debug for StreamEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StreamEnd")
+    }
 }
 
 impl Upstream {
@@ -88,7 +102,9 @@ impl Upstream {
         // A request that finds no endpoint must already know that it may wait.
         self.demand.observe(catalog.awaited(service), is_ready);
         let has_changed = self.replace_endpoints(catalog, workers, now);
-        self.demand.set_ready(is_ready || self.state().is_suspected);
+        let state = self.state();
+        self.demand.set_ready(is_ready || state.is_suspected);
+        self.demand.set_leaving(state.endpoints.iter().any(|endpoint| endpoint.pod.is_leaving));
         has_changed
     }
 
@@ -197,7 +213,7 @@ impl Upstream {
                 protocol: state.protocol,
                 is_only: count == 1,
                 is_suspected: state.is_suspected,
-                is_stream: false,
+                stream_end: None,
             };
             // If the endpoint was retired concurrently, a newer state exists. Pick again from that.
             if !lease.endpoint.is_retired() {
@@ -283,16 +299,23 @@ impl State {
 
 impl Lease {
     /// Notes that the response has no foreseeable end, so that a stopping pod does not wait for it.
-    pub(crate) fn become_stream(&mut self) {
-        if !std::mem::replace(&mut self.is_stream, true) {
+    pub(crate) fn become_stream(&mut self, upstream: &Upstream) {
+        let end: Pin<Box<dyn Future<Output = ()> + Send + Sync>> =
+            Box::pin(upstream.demand.end_of_streams());
+        if self.stream_end.replace(StreamEnd(end.fuse())).is_none() {
             self.endpoint.begin_stream();
         }
+    }
+
+    /// Ready if this is a stream, and its pod must stop before other requests can go on.
+    pub(crate) fn poll_cut(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.stream_end.as_mut().map_or(Poll::Pending, |end| end.0.poll_unpin(context))
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if self.is_stream {
+        if self.stream_end.is_some() {
             self.endpoint.end_stream();
         }
         self.endpoint.leave();

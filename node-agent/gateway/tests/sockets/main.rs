@@ -25,4 +25,5 @@ mod rig;
 mod special;
 #[cfg(test)]
 mod timeouts;
+#[cfg(test)]
 mod waiting;

@@ -111,6 +111,39 @@ async fn a_request_waits_for_the_successor_of_a_pod_that_leaves_or_has_crashed()
 }
 
 #[tokio::test]
+async fn a_stream_is_cut_only_if_requests_wait_for_its_pod_to_stop() {
+    let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n";
+    for (asked, answered) in [
+        ("", "200 OK\r\ncontent-type: text/event-stream\r\n".to_owned()),
+        (upgrade, format!("101 Switching Protocols\r\n{upgrade}")),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let site = || Site::at(listener.local_addr().unwrap());
+        let mut rig = site().start().await;
+        let mut client = TcpStream::connect(rig.http).await.unwrap();
+        client
+            .write_all(format!("GET / HTTP/1.1\r\nhost: h\r\n{asked}\r\n").as_bytes())
+            .await
+            .unwrap();
+        let (mut pod, _) = listener.accept().await.unwrap();
+        assert!(pod.read(&mut [0; 4096]).await.unwrap() > 0);
+        pod.write_all(format!("HTTP/1.1 {answered}\r\n").as_bytes()).await.unwrap();
+        client.read_u8().await.unwrap();
+        site().with(json!({"ready": false})).show(&mut rig).await;
+        assert!(
+            timeout(Duration::from_millis(1500), pod.read_u8()).await.is_err(),
+            "it is only unready"
+        );
+        site()
+            .with(json!({"ready": false, "serving": true, "terminating": true}))
+            .show(&mut rig)
+            .await;
+        assert!(timeout(SOON, pod.read_u8()).await.unwrap().is_err());
+        rig.end().await;
+    }
+}
+
+#[tokio::test]
 async fn a_stop_ends_the_wait_and_a_request_whose_client_has_left_is_dropped() {
     let seen = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&seen);

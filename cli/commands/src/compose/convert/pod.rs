@@ -74,6 +74,7 @@ pub(super) fn take(
     pod.set("hostAliases", hosts(service, options));
     pod.set("dnsConfig", dns(service, dots));
     let grace = service.take("stop_grace_period").and_then(|item| item.seconds());
+    options.stops_promptly = grace.is_none();
     pod.set("terminationGracePeriodSeconds", grace.map(|seconds| seconds.max(1)));
     // Kubernetes accepts a stop signal only in a pod that states its operating system.
     pod.set("os", service.peek("stop_signal").map(|_| json!({"name": "linux"})));

@@ -272,7 +272,7 @@ impl Route {
             } else {
                 ""
             };
-            update.warn(format!("an update interrupts the service, because it has {what}; `order: stop-first` accepts that{hint}"));
+            update.warn(format!("requests wait during an update, because the service has {what}; `order: stop-first` accepts that{hint}"));
         }
         update.finish();
         is_wanted && obstacle.is_none()

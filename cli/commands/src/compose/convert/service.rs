@@ -108,6 +108,7 @@ impl Template {
     fn listen(&mut self, ports: &[ports::Port], route: &Route, starts_first: bool) {
         let mut listed = ports::of_container(ports);
         let is_routed = route.published().is_some();
+        self.options.stops_promptly &= is_routed && !starts_first;
         if is_routed || starts_first || listed.is_empty() {
             route.name_port(&mut listed);
         }

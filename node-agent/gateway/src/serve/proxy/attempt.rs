@@ -78,11 +78,8 @@ pub(super) enum ResponseContent {
 
 impl ProxiedResponse {
     /// Converts this into the response for the client. For an upgrade, hands the tunnel to the client connection.
-    pub(super) fn finish(mut self, record: RequestRecord) -> Response<Reply> {
+    pub(super) fn finish(self, record: RequestRecord) -> Response<Reply> {
         let (head, carried) = self.response.into_parts();
-        if matches!(carried, ResponseContent::Tunnel(_)) || hang::is_stream(&head.headers) {
-            self.lease.become_stream();
-        }
         let body = match carried {
             ResponseContent::Body(source) => {
                 Reply::proxied(source, self.lease, self.idle_timeout, record)
@@ -165,8 +162,15 @@ impl Attempts<'_> {
         }
     }
 
-    pub(super) fn proxied(&self, response: Response<BodySource>, lease: Lease) -> ProxiedResponse {
+    pub(super) fn proxied(
+        &self,
+        response: Response<BodySource>,
+        mut lease: Lease,
+    ) -> ProxiedResponse {
         let (mut head, source) = response.into_parts();
+        if hang::is_stream(&head.headers) {
+            lease.become_stream(self.upstream);
+        }
         headers::remove_hop_by_hop(&mut head.headers);
         head.version = Version::HTTP_11;
         ProxiedResponse {

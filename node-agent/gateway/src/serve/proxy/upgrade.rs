@@ -1,10 +1,12 @@
 //! Protocol upgrades, such as WebSocket. If the endpoint accepts the upgrade, the client and upstream connections are joined into a byte
 //! tunnel.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::select;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode, Version};
@@ -35,7 +37,7 @@ pub(crate) struct Tunnel {
     /// Bytes already read from the endpoint after its 101 response.
     read: Bytes,
     idle_timeout: Duration,
-    _lease: Lease,
+    lease: Lease,
     record: RequestRecord,
 }
 
@@ -89,7 +91,7 @@ pub(super) async fn switch(
     let head = request.headers_mut();
     head.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     head.insert(header::UPGRADE, offer.clone());
-    let (lease, link) = connect(attempts, record).await?;
+    let (mut lease, link) = connect(attempts, record).await?;
     let now = attempts.worker.shared.clock.tick();
     let answered =
         timeout(settings.response_timeout, Box::pin(link.exchange(request, false))).await;
@@ -112,6 +114,7 @@ pub(super) async fn switch(
     }
     let stream = timeout(SWITCH_MAX, Box::pin(link.into_stream())).await;
     let stream = stream.map_err(|_| attempts.error_response(AttemptFailure::TimedOut))?;
+    lease.become_stream(attempts.upstream);
     Ok(ProxiedResponse {
         response: response.map(|_| ResponseContent::Tunnel(stream)),
         lease,
@@ -149,7 +152,7 @@ impl Tunnel {
         idle_timeout: Duration,
         record: RequestRecord,
     ) -> Self {
-        Self { stream, read, idle_timeout, _lease: lease, record }
+        Self { stream, read, idle_timeout, lease, record }
     }
 }
 
@@ -180,7 +183,8 @@ async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, slot:
     let activity = client.activity();
     let copying =
         tokio::io::copy_bidirectional_with_sizes(client, &mut tunnel.stream, BUFFER, BUFFER);
-    let mut copying = Box::pin(copying);
+    let cut = poll_fn(|context| tunnel.lease.poll_cut(context));
+    let mut copying = select(Box::pin(copying), cut);
     let check_interval = IDLE_CHECK_INTERVAL.min(tunnel.idle_timeout);
     let (mut before, mut idle) = (activity.moved_bytes(), Duration::ZERO);
     while timeout(check_interval, &mut copying).await.is_err() {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use skiff_api::usage::{Duty, Traffic};
 use skiff_network::catalog::Outage;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::BackendError;
 use crate::locks::lock;
@@ -21,6 +21,8 @@ const HELD_MAX: usize = 1024;
 const HOLD_MAX: Duration = Duration::from_secs(60);
 /// How often a held request tries again if nothing changes. A restarted program opens its port without notice.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a stopping pod has to end its streams itself, while requests wait for its successor.
+const FAREWELL: Duration = Duration::from_secs(1);
 /// The window over which the reported rates are averaged.
 const WINDOW: Duration = Duration::from_secs(11);
 
@@ -31,6 +33,8 @@ pub(crate) struct Demand {
     holds: AtomicBool,
     /// Whether any pod is ready. Terminating pods do not count.
     ready: watch::Sender<bool>,
+    /// Whether only pods that are being stopped are left.
+    leaving: watch::Sender<bool>,
     outage: Mutex<Outage>,
     /// Whether the outage has seen a loss since the last response.
     is_down: AtomicBool,
@@ -83,6 +87,7 @@ impl Demand {
             counts: false.into(),
             holds: false.into(),
             ready: watch::Sender::new(false),
+            leaving: watch::Sender::new(false),
             outage: Mutex::default(),
             is_down: false.into(),
             hold_slots: Semaphore::new(HELD_MAX),
@@ -102,6 +107,26 @@ impl Demand {
 
     pub(super) fn set_ready(&self, is_ready: bool) {
         self.ready.send_replace(is_ready);
+    }
+
+    pub(super) fn set_leaving(&self, is_leaving: bool) {
+        self.leaving.send_if_modified(|known| std::mem::replace(known, is_leaving) != is_leaving);
+    }
+
+    /// Completes when the streams should end. Many programs close their port at the stop signal, and then wait for their
+    /// connections, so one stream would keep the site down for the whole grace period.
+    pub(super) fn end_of_streams(&self) -> impl Future<Output = ()> + use<> {
+        let (mut leaving, ready) = (self.leaving.subscribe(), self.ready.subscribe());
+        async move {
+            while leaving.wait_for(|is_leaving| *is_leaving).await.is_ok() {
+                sleep(FAREWELL).await;
+                if !*ready.borrow() {
+                    return;
+                }
+            }
+            // The route is gone, and nobody waits for the pod.
+            std::future::pending().await
+        }
     }
 
     /// Follows the service's slices.
@@ -203,7 +228,6 @@ impl Demand {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join_all;
-    use tokio::time::sleep;
 
     use super::*;
 

@@ -145,7 +145,7 @@ impl<'a> Course<'a> {
             drop(lease);
             self.tries = self.drops.count();
             self.wait(record).await
-        } else if is_unsent && lease.is_suspected {
+        } else if is_unsent && (lease.is_suspected || lease.endpoint.pod.is_leaving) {
             Err(self.attempts.unavailable(BackendError::NoEndpoints))
         } else {
             Err(self.attempts.error_response(failure))
