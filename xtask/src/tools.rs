@@ -150,9 +150,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::SecondDocker => sudo::require("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
         Need::Chromium => chromium(),
-        Need::Restic => {
-            installed("restic", "restic").and_then(|()| installed("python3", "python3"))
-        }
+        Need::Restic => restic(),
         Need::Dig => installed("dig", "bind9-dnsutils"),
         Need::Curl => installed("curl", "curl"),
         Need::Jq => installed("jq", "jq"),
@@ -205,6 +203,10 @@ fn kubectl() -> Done {
         return installed("kubectl", "kubernetes-client").or_else(|_| clients::common());
     }
     clients::common()
+}
+
+fn restic() -> Done {
+    installed("restic", "restic").and_then(|()| installed("python3", "python3"))
 }
 
 fn chromium() -> Done {

@@ -81,7 +81,7 @@ mod tests {
             ("no log", "", false),
         ];
         for (name, lines, is_single) in rows {
-            let runs = by_time(lines.split(',').map(str::to_owned));
+            let runs = by_time(lines.split(',').map(str::to_owned), &[]);
             assert_eq!(are_consecutive("it", runs).is_ok(), is_single, "{name}");
         }
     }

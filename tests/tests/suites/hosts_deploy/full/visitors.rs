@@ -174,6 +174,18 @@ fn cuts_of_the_primary_lose_no_confirmed_write_unless_it_bypasses_the_gate() {
     let pod = ledger.pod_machine();
     ledger.run(&format!("{COPIES}; skiff compose up"));
     assert_eq!(ledger.pod_machine(), pod, "adding copies moves no service");
+    wait::until("the machine with the other copy has the image too", RECOVERY_MAX, || {
+        let has_image = |machine: &usize| {
+            ledger
+                .site
+                .machines
+                .shell(*machine, "docker images ledger-web")
+                .ok()
+                .contains("ledger-web")
+        };
+        let holders: Vec<_> = (0..3).filter(has_image).collect();
+        (holders.len() == 2).then_some(()).ok_or(format!("{holders:?}"))
+    });
     ledger.settle();
     for _ in 0..5 {
         for fault in [Fault::CableCut, Fault::PowerCut] {
@@ -192,6 +204,18 @@ fn pauses_cuts_of_the_leader_and_restarts_of_agents_lose_no_confirmed_write() {
     let pod = ledger.pod_machine();
     assert_unnoticed(&ledger.during("a restart of the agent", &Method::POST, |ledger| {
         ledger.site.machines.shell(pod, "systemctl restart skiff-agent").ok();
+    }));
+    assert_unnoticed(&ledger.during("no leader", &Method::POST, |ledger| {
+        for verb in ["stop", "start"] {
+            for machine in 0..2 {
+                ledger
+                    .site
+                    .machines
+                    .shell(machine, &format!("systemctl {verb} --no-block skiff-server"))
+                    .ok();
+            }
+            pass(20);
+        }
     }));
     for fault in [Fault::Pause(2), Fault::Pause(5), Fault::Pause(30)] {
         assert_only_sent_ones_failed(&ledger.hit(ledger.pod_machine(), fault, &Method::POST));

@@ -49,6 +49,16 @@ fn a_workload_fails_over_and_the_lost_copy_is_rebuilt_after_the_delay() {
 }
 
 #[test]
+fn the_nodes_with_a_copy_get_the_images_of_its_pod() {
+    let site = Site::running();
+    let images = |node| {
+        let successors = crate::schedule::standby::successors(&site.world.state, node);
+        successors.into_iter().flat_map(|pod| pod.pulled).collect::<String>()
+    };
+    assert_eq!(["n2", "n3"].map(images), ["db", ""]);
+}
+
+#[test]
 fn a_copy_that_keeps_leaving_is_rebuilt_whether_or_not_its_resyncs_end() {
     for is_slow in [false, true] {
         let mut site = Site::running();
