@@ -27,7 +27,7 @@ const RESTART_GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
 pub const LOG_LINK_DIR: &str = "/var/log";
 
 /// Default time for which the last lines of a removed container are kept.
-pub const LOG_RETENTION: Duration = Duration::from_secs(24 * 3600);
+pub const LOG_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Default maximum number of pods per node, as in Kubernetes.
 pub const PODS_MAX: u32 = 110;
@@ -125,7 +125,7 @@ pub struct AgentConfig {
     pub disk: Thresholds,
     /// The absolute path of the directory in which containers' log files are linked. Default: no links.
     pub log_link_dir: Option<PathBuf>,
-    /// How long the last lines of a removed container are kept; zero keeps none. Default: [`LOG_RETENTION`].
+    /// How long the log of a removed container is kept; zero keeps none. Default: [`LOG_RETENTION`].
     pub log_retention: Duration,
     /// The file that lists the host's name servers. Default: [`RESOLV_CONF`].
     pub resolv_conf: PathBuf,

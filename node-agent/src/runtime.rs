@@ -348,6 +348,8 @@ pub struct LogOptions {
     pub since: Option<Millis>,
     /// Prefix each line with its RFC 3339 timestamp, in nanoseconds, and a space.
     pub timestamps: bool,
+    /// Begin with a line that has only a time, if wanted lines before that time may have been dropped.
+    pub gaps: bool,
 }
 
 /// A chunk of a container's log. It usually ends at a line break, but may end anywhere.

@@ -5,6 +5,7 @@ pub mod delete;
 pub mod guards;
 pub mod image;
 pub mod logins;
+pub mod logs;
 pub mod merge;
 pub mod pods;
 pub mod ready;

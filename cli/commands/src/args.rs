@@ -261,6 +261,11 @@ pub fn parse_duration(text: &str) -> Result<Duration, NoDuration> {
     skiff_api::duration::read(text).ok_or_else(|| NoDuration(text.to_owned()))
 }
 
+/// A duration as for [`parse_duration`], which is that long ago, or a time.
+fn parse_moment(text: &str) -> Result<Moment, <Moment as std::str::FromStr>::Err> {
+    parse_duration(text).map(Moment::Ago).or_else(|_| text.parse())
+}
+
 /// Like [`parse_duration`]. A negative timeout means a week, as in kubectl.
 pub fn parse_timeout(text: &str) -> Result<Duration, NoDuration> {
     const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);

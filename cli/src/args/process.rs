@@ -200,8 +200,8 @@ pub(crate) struct AgentArgs {
     /// Directory in whose pods/ and containers/ the containers' log files are linked for log collectors, or `none`
     #[arg(long, default_value = LOG_LINK_DIR, value_name = "DIR", env = "SKIFF_LOG_LINK_DIR")]
     pub log_link_dir: PathBuf,
-    /// How long the last log lines of deleted pods are kept; 0 keeps none
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = parse_duration,
+    /// How long the logs of deleted pods are kept; 0 keeps none
+    #[arg(long, value_name = "TIME", default_value = "168h", value_parser = parse_duration,
         env = "SKIFF_POD_LOG_RETENTION")]
     pub pod_log_retention: Duration,
     /// Start a pause container for every pod, so that /dev/shm also survives a single container's first restart; pods

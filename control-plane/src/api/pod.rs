@@ -76,6 +76,7 @@ async fn deleted(call: &Call, uid: &str) -> Result<(String, String, String), Ref
         uid: Some(uid),
         owner: None,
         selector: None,
+        since: None,
     };
     let caller = Caller::Client(&call.who.user);
     let mut found = call.api.nodes.deleted_pods(node, caller, &search).await?;
@@ -135,7 +136,7 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
 
 /// Validates the log options that agents support and appends them to `path`.
 fn options(query: &Query, path: &mut String) -> Result<(), Refused> {
-    for name in ["follow", "previous", "timestamps"] {
+    for name in ["follow", "previous", "timestamps", "gaps"] {
         if query.flag(name) {
             append(path, name, "true");
         }

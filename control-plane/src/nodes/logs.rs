@@ -4,11 +4,13 @@
 //! `GET /skiff/v1/logs/receipt?namespace=N&name=P&uid=U` gives a node the receipt for one of its current pods.
 //!
 //! `GET /skiff/v1/logs/deleted?namespace=N` returns [`DeletedPods`], narrowed by `name`, `labelSelector` or
-//! `owner=Kind/name`. It needs `get` on `pods/log`. The lines are then read from that subresource.
+//! `owner=Kind/name`. With `sinceTime`, it has the runs that ended after that time, also the earlier ones of pods that
+//! still exist. It needs `get` on `pods/log`. The lines are then read from that subresource.
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::body::to_bytes;
@@ -17,9 +19,10 @@ use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use futures_util::{StreamExt as _, stream};
-use skiff_api::logs::{DeletedPod, DeletedPods, KeptPod, LoggedPod, PODS_MAX, is_plain};
-use skiff_api::{Key, Kind, LabelSelector, Object, Reason, Status, json, protocol};
+use skiff_api::logs::{DeletedPod, DeletedPods, KeptPod, KeptRun, LoggedPod, PODS_MAX, is_plain};
+use skiff_api::{Key, Kind, LabelSelector, Millis, Object, Reason, Status, json, protocol};
 use skiff_engine::{State, rbac::Action};
+use skiff_objects::{AnyObject as _, Pod};
 use skiff_store::Store;
 
 use super::{Caller, Nodes};
@@ -34,12 +37,10 @@ const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 const LABEL_BYTES_MAX: usize = 2048;
 /// Maximum size of a node's list: [`PODS_MAX`] receipts with the most labels.
 const LIST_BYTES_MAX: usize = 4 << 20;
-/// Timeout for one node's list.
-const LIST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for one node's list. A node that has just died delays the others' lists this long.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of nodes that are asked at once.
 const NODES_AT_ONCE: usize = 8;
-/// Maximum number of runs accepted for one pod.
-const RUNS_MAX: usize = 256;
 
 type Services = (Store, Nodes, Authenticator);
 
@@ -120,6 +121,8 @@ async fn list_deleted(
     demand(&store, &who, namespace, action).await?;
     let selector = LabelSelector::parse(query.get("labelSelector").unwrap_or(""))
         .map_err(|error| Status::failure(Reason::BadRequest, error.to_string()))?;
+    let invalid = || Status::failure(Reason::BadRequest, "sinceTime must be a time in RFC 3339");
+    let since = query.get("sinceTime").map(|time| Millis::parse(time).ok_or_else(invalid));
     let (state, authorities) = (store.state(), authn.authorities());
     let search = Search {
         state: &state,
@@ -129,6 +132,7 @@ async fn list_deleted(
         uid: None,
         owner: query.get("owner"),
         selector: Some(&selector),
+        since: since.transpose()?,
     };
     let names = state.list(Kind::Node, None);
     let names: Vec<String> = names.map(|node| node.key().name.to_string()).collect();
@@ -142,6 +146,7 @@ async fn list_deleted(
             Err(_) => found.unreachable_nodes.push(node),
         }
     }
+    search.add_existing(&mut found.items);
     found.items.retain(|pod| !pod.runs.is_empty());
     found.items.sort_by_key(|pod| pod.pod.created_millis);
     Ok(response::ok(&found))
@@ -157,19 +162,57 @@ pub(crate) struct Search<'a> {
     /// A controller, as `Kind/name`.
     pub(crate) owner: Option<&'a str>,
     pub(crate) selector: Option<&'a LabelSelector>,
+    /// Selects the runs that ended after this time, also of pods that still exist.
+    pub(crate) since: Option<Millis>,
 }
 
 impl Search<'_> {
     fn matches(&self, pod: &LoggedPod) -> bool {
         let current = self.state.get(&Key::new(Kind::Pod, &pod.namespace, &pod.name));
+        let is_deleted = current.is_none_or(|current| current.meta().uid.as_str() != pod.uid);
         let has_labels = |selector: &LabelSelector| selector.matches(&pod.labels.iter().collect());
         let has_owner = |owner: &str| pod.owners.iter().any(|other| other == owner);
         namespace_uid(self.state, self.namespace) == Some(pod.namespace_uid.as_str())
-            && current.is_none_or(|current| current.meta().uid.as_str() != pod.uid)
+            && (is_deleted || self.since.is_some())
             && self.name.is_none_or(|name| name == pod.name)
             && self.uid.is_none_or(|uid| uid == pod.uid)
             && self.owner.is_none_or(has_owner)
             && self.selector.is_none_or(has_labels)
+    }
+
+    /// Gives each existing pod its runs before the current one. The last of those is still a container, which no node
+    /// lists.
+    fn add_existing(&self, found: &mut Vec<DeletedPod>) {
+        let Some(since) = self.since else { return };
+        for object in self.state.list(Kind::Pod, Some(self.namespace)) {
+            let Some(pod) = describe(object, self.state).filter(|pod| self.matches(pod)) else {
+                continue;
+            };
+            let listed = found.extract_if(.., |listed| listed.pod.uid == pod.uid);
+            let mut runs: BTreeSet<KeptRun> = listed.flat_map(|listed| listed.runs).collect();
+            let value = object.to_value();
+            let status = Pod::of(&value).status();
+            for status in status.container_statuses().iter().chain(status.init_container_statuses())
+            {
+                let (name, current) = (status.name(), status.restart_count());
+                runs.retain(|run| run.container != name || i64::from(run.restart_count) < current);
+                let ended = Millis::parse(json::text(status, "/lastState/terminated/finishedAt"));
+                if let Ok(restart_count) = u32::try_from(current - 1)
+                    && ended.is_none_or(|ended| ended.after(Duration::from_secs(1)) >= since)
+                {
+                    runs.insert(KeptRun { container: name.to_owned(), restart_count });
+                }
+            }
+            found.push(DeletedPod { pod, runs: runs.into_iter().collect() });
+        }
+    }
+
+    /// Whether the node has stopped sending heartbeats, so that a request would only wait.
+    fn is_lost(&self, node: &str) -> bool {
+        let node = self.state.get(&Key::cluster(Kind::Node, node)).map(|node| node.to_value());
+        node.is_some_and(|node| {
+            node.condition("Ready").is_some_and(|ready| ready.status() == "Unknown")
+        })
     }
 
     /// The wanted pods in a node's list, without those for which the node has no valid receipt of its own.
@@ -179,7 +222,7 @@ impl Search<'_> {
             let pod = receipt::verify(&receipt, self.authorities, is_wanted)?;
             runs.retain(|run| is_plain(&run.container));
             runs.sort();
-            runs.truncate(RUNS_MAX);
+            runs.truncate(PODS_MAX);
             Some(DeletedPod { pod, runs })
         };
         claimed.into_iter().take(PODS_MAX).filter_map(verify).collect()
@@ -200,11 +243,15 @@ impl Nodes {
         if !is_plain(search.namespace) || !search.uid.is_none_or(is_plain) {
             return Ok(Vec::new());
         }
-        let path = format!("/kept-logs/{}/{}", search.namespace, search.uid.unwrap_or(""));
+        let (uid, since) = (search.uid.unwrap_or(""), search.since.unwrap_or_default().rfc3339());
+        let path = format!("/kept-logs/{}/{uid}?sinceTime={since}", search.namespace);
         let invalid = || {
             let why = format!("the agent of node {node:?} sent no valid list of its kept logs");
             Status::failure(Reason::ServiceUnavailable, why)
         };
+        if search.is_lost(node) {
+            return Err(invalid());
+        }
         let list = async {
             let response = self.get(node, caller, &path).await?;
             let body = to_bytes(response.into_body(), LIST_BYTES_MAX).await;

@@ -27,6 +27,7 @@ mod info;
 mod leftovers;
 mod linger;
 mod list;
+pub(crate) mod log_paths;
 mod logs;
 mod loopback;
 mod mount_namespace;

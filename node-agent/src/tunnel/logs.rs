@@ -1,5 +1,5 @@
 //! `GET /pods/{namespace}/{name}/{uid}/log`: selects the container and streams its log.
-//! `GET /kept-logs/{namespace}/{uid}`: lists the pods whose last lines are kept; all of them if the uid is empty.
+//! `GET /kept-logs/{namespace}/{uid}?sinceTime=T`: lists the pods whose logs are kept; all of them if the uid is empty.
 
 use std::future::ready;
 
@@ -40,6 +40,7 @@ pub(super) struct LogRequest {
     since_seconds: Option<u64>,
     since_time: Option<Millis>,
     timestamps: bool,
+    gaps: bool,
     /// The only stream that is wanted.
     stream: Option<LogStream>,
 }
@@ -70,6 +71,7 @@ impl LogRequest {
             "restartCount" => self.attempt = Some(value.parse().ok()?),
             "follow" => self.follow = flag(value)?,
             "timestamps" => self.timestamps = flag(value)?,
+            "gaps" => self.gaps = flag(value)?,
             "stream" if value == "Stdout" => self.stream = Some(LogStream::Stdout),
             "stream" if value == "Stderr" => self.stream = Some(LogStream::Stderr),
             "tailLines" => self.tail = Some(value.parse().ok()?),
@@ -92,6 +94,7 @@ impl LogRequest {
             tail: self.tail,
             since: self.since_time.or(ago),
             timestamps: self.timestamps,
+            gaps: self.gaps && self.timestamps,
         }
     }
 
@@ -192,10 +195,16 @@ impl LogRequest {
 
 impl Tunnel {
     /// Lists the kept logs of a namespace.
-    pub(super) async fn list_kept_logs(&self, namespace: &str, uid: &str) -> TunnelResponse {
-        let (logs, namespace, uid) = (self.kept_logs.clone(), decode(namespace), decode(uid));
-        let pods = spawn_blocking(move || logs.list(&namespace, &uid)).await;
-        json_response(serde_json::to_vec(&pods.unwrap_or_default()).unwrap_or_default())
+    pub(super) async fn list_kept_logs(
+        &self,
+        [namespace, uid]: [&str; 2],
+        query: Option<&str>,
+    ) -> Result<TunnelResponse, Status> {
+        let request = LogRequest::parse("", uid, query.unwrap_or(""))?;
+        let period = wall_clock().since(request.since_time.unwrap_or_default());
+        let (logs, namespace) = (self.kept_logs.clone(), decode(namespace));
+        let pods = spawn_blocking(move || logs.list(&namespace, &request.uid, period)).await;
+        Ok(json_response(serde_json::to_vec(&pods.unwrap_or_default()).unwrap_or_default()))
     }
 
     async fn log_chunks(

@@ -61,15 +61,15 @@ impl Tunnel {
             ("GET", ["stats"]) => Ok(self.stats().await),
             ("GET", ["usage"]) => Ok(self.usage().await),
             ("GET", ["pods", namespace, name, uid, "log"]) => {
-                let log = self.open_log([namespace, name, uid], uri.query());
-                self.with_pods(Box::pin(log)).await
+                self.with_pods(Box::pin(self.open_log([namespace, name, uid], uri.query()))).await
             }
             ("GET", ["pods", uid, "ports", port]) => self.test_port(uid, port, uri.query()).await,
             ("GET", ["pods", uid, "containers", name]) => self.container_facts(uid, name).await,
-            ("GET", ["kept-logs", namespace, uid]) => Ok(self.list_kept_logs(namespace, uid).await),
+            ("GET", ["kept-logs", namespace, uid]) => {
+                self.list_kept_logs([namespace, uid], uri.query()).await
+            }
             ("POST", ["pods", uid, "session"]) => {
-                let session = self.session(uid, request.into_body());
-                self.with_pods(Box::pin(session)).await
+                self.with_pods(Box::pin(self.session(uid, request.into_body()))).await
             }
             ("POST", ["backup", rest @ ..]) => self.backup(rest, request.into_body()),
             (_, ["images", rest @ ..]) => Box::pin(self.image(rest, request)).await,

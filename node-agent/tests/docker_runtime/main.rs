@@ -173,7 +173,8 @@ async fn a_signal_reaches_the_container() {
 }
 
 /// Options that read a whole log. Tests override individual fields.
-const WHOLE: LogOptions = LogOptions { follow: false, tail: None, since: None, timestamps: false };
+const WHOLE: LogOptions =
+    LogOptions { follow: false, tail: None, since: None, timestamps: false, gaps: false };
 
 #[tokio::test]
 async fn a_log_is_followed_while_it_grows() {

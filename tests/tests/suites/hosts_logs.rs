@@ -153,6 +153,78 @@ fn a_collector_finds_the_links_which_go_with_their_containers() {
 mod full {
     use super::*;
 
+    /// Release 1 logs an error and 100,000 further lines, and crashes once. `noisy` outgrows Docker's files.
+    const LAST_NIGHT: &str = r#"
+services:
+  web:
+    image: IMAGE
+    restart: always
+    init: true
+    volumes: [state:/state]
+    command:
+      - sh
+      - -c
+      - |
+        echo release $RELEASE
+        [ -e /state/crashed ] && exec sleep 600
+        sleep 2; echo the error; sleep 2; seq 100000; touch /state/crashed; exit 1
+  noisy:
+    image: IMAGE
+    init: true
+    command: [sh, -c, "[ $RELEASE = 1 ] && seq 500000; echo noisy $RELEASE; exec sleep 600"]
+volumes: {state: {}}
+"#;
+
+    #[test]
+    fn an_error_is_found_by_its_time_after_three_releases_and_without_a_node() {
+        let mut world = nodes(1);
+        let image = given::pod("any", "")["spec"]["containers"][0]["image"].take();
+        let write = |world: &World, release: u32| {
+            let text = LAST_NIGHT.replace("IMAGE", image.as_str().unwrap());
+            world.cluster.file("compose.yaml", &text.replace("$RELEASE", &release.to_string()))
+        };
+        let file = write(&world, 1);
+        let compose = |world: &World, words: &str| {
+            world.cluster.skiff(&format!("compose -p night --file {file} {words}"))
+        };
+        compose(&world, "up --watch 0").ok();
+        let error = wait::until("web has crashed, and noisy is done", 2 * PODS_MAX, || {
+            let all = compose(&world, "logs --since 1h -t --no-log-prefix").result()?;
+            let is_done = all.matches("release 1").count() == 2 && all.contains("noisy 1");
+            let error = all.lines().find_map(|line| line.strip_suffix(" the error"));
+            error.filter(|_| is_done).map(str::to_owned).ok_or_else(String::new)
+        });
+        for release in 2..=4 {
+            write(&world, release);
+            compose(&world, "up --watch 0").ok();
+        }
+        let at = skiff_api::Millis::parse(&error).unwrap();
+        let (since, until) = (at.rfc3339(), at.after(Duration::from_secs(1)).rfc3339());
+        let found =
+            compose(&world, &format!("logs --since {since} --until {until} --no-log-prefix web"));
+        assert_eq!((&*found.out, &*found.err), ("the error\n", ""));
+        let all = compose(&world, "logs --since 1h --no-log-prefix web").ok();
+        let releases: Vec<&str> =
+            all.lines().filter_map(|line| line.strip_prefix("release ")).collect();
+        assert_eq!((releases, all.lines().count()), (vec!["1", "1", "2", "3", "4"], 100_006));
+        assert_eq!(compose(&world, "logs --no-log-prefix web").ok(), "release 4\n");
+        let noisy = compose(&world, "logs --since 1h --no-log-prefix noisy");
+        assert!(noisy.out.ends_with("500000\nnoisy 1\nnoisy 2\nnoisy 3\nnoisy 4\n"));
+        assert_eq!(noisy.err.matches("may be missing").count(), 1, "{}", noisy.err);
+        assert!(compose(&world, "logs --since 1h --until 2h").refused().contains("before --since"));
+
+        let absent = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "absent"}});
+        world.cluster.api().create("/api/v1/nodes", &absent);
+        world.cluster.agent("n0").kill();
+        world.start_agent(0, &[]);
+        wait::until("the lines outlast their agent", PODS_MAX, || {
+            let found = compose(&world, &format!("logs --since {since} --until {until} web"));
+            let is_right =
+                found.out.ends_with("] the error\n") && found.err.contains("absent is unreachable");
+            is_right.then_some(()).ok_or(format!("{found:?}"))
+        });
+    }
+
     #[test]
     fn a_cron_job_is_followed_from_before_its_first_job() {
         let world = nodes(1);

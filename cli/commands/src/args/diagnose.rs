@@ -124,6 +124,15 @@ pub enum Moment {
     At(Millis),
 }
 
+impl Moment {
+    pub(crate) fn time(self, now: Millis) -> Millis {
+        match self {
+            Self::Ago(duration) => now.before(duration).max(Millis(0)),
+            Self::At(time) => time,
+        }
+    }
+}
+
 impl std::str::FromStr for Moment {
     type Err = &'static str;
 

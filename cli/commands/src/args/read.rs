@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::parse_duration;
+use super::{Moment, parse_moment};
 
 /// Arguments that select objects by type, name or label.
 #[derive(Clone, Debug, Args)]
@@ -135,7 +135,7 @@ pub struct LogsArgs {
     /// Show the logs of all pods of the workload, with --prefix
     #[arg(long)]
     pub all_pods: bool,
-    /// Also show the last lines of deleted pods, which nodes keep for a day; implies --all-pods
+    /// Also show the logs of deleted pods, which nodes keep for a week, and with --since or --until those of earlier runs; implies --all-pods
     #[arg(long)]
     pub deleted: bool,
     /// Stream new lines as they are written; of a workload or selector, from all pods, including later ones
@@ -150,9 +150,12 @@ pub struct LogsArgs {
     /// Number of most recent lines to show [default: all, or 10 with --selector]
     #[arg(long, value_name = "LINES")]
     pub tail: Option<i64>,
-    /// Only show lines newer than this, such as 30s, 5m or 1h
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
+    /// Only show lines newer than this, such as 30s, 1h or 2026-05-01T12:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    pub since: Option<Moment>,
+    /// Only show lines older than this
+    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "follow")]
+    pub until: Option<Moment>,
     /// Prefix each line with its timestamp
     #[arg(long)]
     pub timestamps: bool,

@@ -13,12 +13,11 @@ use skiff_streams::Overrides;
 use super::project::ProjectName;
 use super::{deploy, marks, text};
 use crate::args::{
-    ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, CopyArgs, LogsArgs, Moment, ProjectArgs,
+    ComposeCopyArgs, ComposeExecArgs, ComposeLogsArgs, CopyArgs, LogsArgs, ProjectArgs,
     ServiceCommand,
 };
 use crate::client::connect::Cluster;
 use crate::client::resource;
-use crate::output::age;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::verbs;
@@ -142,15 +141,14 @@ pub(super) async fn logs(cluster: &Cluster, args: &ComposeLogsArgs) -> Result<()
     let args = LogsArgs {
         follow: args.follow,
         tail: args.tail.or(Some(-1)),
-        since: args.since.map(|since| match since {
-            Moment::Ago(duration) => duration,
-            Moment::At(time) => age::now().since(time),
-        }),
+        since: args.since,
+        until: args.until,
+        deleted: args.since.or(args.until).is_some(),
         timestamps: args.timestamps,
         prefix: !args.no_log_prefix,
         ..parse(&[&target])?
     };
-    Box::pin(verbs::logs::run(cluster, &args)).await
+    Box::pin(verbs::logs::show(cluster, &args)).await
 }
 
 pub(super) async fn exec(cluster: &Cluster, args: &ComposeExecArgs) -> Result<(), CliError> {

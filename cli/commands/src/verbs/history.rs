@@ -30,10 +30,9 @@ struct Items<T> {
 pub(super) async fn server_time(cluster: &Cluster, moment: Moment) -> Result<Millis, CliError> {
     let clock: Value = cluster.client.json(Request::get(protocol::JOURNAL_TIME)).await?;
     let now = Millis::parse(json::text(&clock, "/time")).unwrap_or_default();
-    match moment {
-        Moment::Ago(duration) => Ok(now.before(duration).max(Millis(0))),
-        Moment::At(time) if time <= now => Ok(time),
-        Moment::At(_) => Err(CliError::Usage(format!(
+    match moment.time(now) {
+        time if time <= now => Ok(time),
+        _ => Err(CliError::Usage(format!(
             "that time is in the future; the server's time is {}",
             now.rfc3339()
         ))),

@@ -1,5 +1,6 @@
 //! `skiff logs`: prints the container logs of one or more pods.
 
+mod copy;
 mod deleted;
 mod follow;
 mod pods;
@@ -7,21 +8,24 @@ mod position;
 mod reader;
 mod select;
 
+use std::time::Duration;
+
 use serde_json::Value;
-use skiff_api::{Key, Kind, Subresource};
-use skiff_client::request::object_path;
-use skiff_client::{Client, Request};
+use skiff_api::{Key, Kind};
+use skiff_client::Request;
 use skiff_objects::{AnyObject as _, Container, Pod};
+use skiff_operations::objects::logs::{Period, current_run, with_times};
 use skiff_operations::objects::pods::{DEFAULT_CONTAINER, best, default_container};
 
+use self::copy::print_each;
 use self::select::{Group, LogSubject};
-use crate::args::LogsArgs;
+use crate::args::{LogsArgs, Moment};
 use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::json;
 use crate::output::error::CliError;
-use crate::output::print;
 use crate::output::print::quote;
+use crate::output::{age, print};
 
 /// Default number of lines per container with `--selector`, as in kubectl.
 const SELECTED_TAIL: i64 = 10;
@@ -31,16 +35,26 @@ const SELECTED_TAIL: i64 = 10;
 struct ContainerLog {
     pod: Key,
     container: String,
+    node: String,
 }
 
 /// Runs `skiff logs`.
 pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliError> {
+    let prefix = args.prefix || args.all_pods || args.deleted;
+    Box::pin(show(cluster, &LogsArgs { prefix, ..args.clone() })).await
+}
+
+/// Like [`run`], but lines have a prefix only if `args` asks for one.
+pub(crate) async fn show(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliError> {
     let args = &LogsArgs {
         container: args.container.clone().or(args.target.get(1).cloned()),
         all_pods: args.all_pods || args.deleted,
-        prefix: args.prefix || args.all_pods || args.deleted,
         ..args.clone()
     };
+    let period = period(args);
+    if period.from.is_some_and(|from| period.ends_before(from)) {
+        return Err(CliError::usage("--until is before --since"));
+    }
     let target = LogSubject::of(args)?;
     let (pods, group) = match target.resolve(cluster).await {
         Ok(found) => found,
@@ -61,7 +75,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
     }
     let (mut earlier, mut outcome) = (Vec::new(), Ok(()));
     if args.deleted {
-        earlier = deleted::list(cluster, &target, group).await?;
+        earlier = deleted::list(cluster, args, &target, group).await?;
         if let Err(error) = deleted::show(cluster, args, &earlier).await {
             print::error(&error);
             outcome = Err(CliError::Reported);
@@ -93,7 +107,7 @@ async fn without_pods(
     group: Option<&Group>,
     error: CliError,
 ) -> Result<(), CliError> {
-    let listed = deleted::list(cluster, target, group).await;
+    let listed = deleted::list(cluster, args, target, group).await;
     let pods = if args.deleted {
         listed?
     } else if args.follow && group.is_some_and(|group| group.kind() != Some(Kind::Job)) {
@@ -120,9 +134,9 @@ async fn existing(cluster: &Cluster, args: &LogsArgs, pods: &[Value]) -> Result<
     let mut logs = Vec::new();
     for pod in pods {
         for container in containers(Pod::of(pod), args.container.as_deref(), args.all_containers)? {
-            let pod = json::key(Kind::Pod, pod);
-            let source = ContainerLog { pod, container };
-            let request = request(args, &source);
+            let node = Pod::of(pod).spec().node_name().to_owned();
+            let source = ContainerLog { pod: json::key(Kind::Pod, pod), container, node };
+            let request = narrowed(args, current_run(&source.pod, &source.container));
             logs.push((source, request));
         }
     }
@@ -130,29 +144,6 @@ async fn existing(cluster: &Cluster, args: &LogsArgs, pods: &[Value]) -> Result<
         return follow::all(cluster, args, logs).await;
     }
     print_each(cluster, args, logs).await
-}
-
-/// Prints logs one after the other. A single log without a prefix is copied unchanged, since it may be binary.
-async fn print_each(
-    cluster: &Cluster,
-    args: &LogsArgs,
-    logs: Vec<(ContainerLog, Request)>,
-) -> Result<(), CliError> {
-    if let ([(_, request)], false) = (logs.as_slice(), args.prefix) {
-        let mut stream = cluster.client.stream(request.clone()).await?;
-        while let Some(data) = stream.next().await? {
-            print::bytes(&data)?;
-        }
-        return Ok(());
-    }
-    let mut outcome = Ok(());
-    for (source, request) in logs {
-        let prefix = args.prefix.then(|| source.prefix());
-        if let Err(error) = lines(&cluster.client, request, prefix).await {
-            report_error(error, &source, &mut outcome)?;
-        }
-    }
-    outcome
 }
 
 /// Prints one container's error and records it in `outcome`, so that the other logs continue. Returns the error if
@@ -233,31 +224,33 @@ fn tail(args: &LogsArgs) -> Option<i64> {
     args.tail.or(selected).filter(|lines| *lines >= 0)
 }
 
-/// The request for the part of a log that the arguments select.
-fn request(args: &LogsArgs, source: &ContainerLog) -> Request {
-    let since = args.since.map(|since| since.as_secs().max(1));
-    log_request(source)
+/// The times that the arguments select.
+fn period(args: &LogsArgs) -> Period {
+    let time = |moment: Moment| moment.time(age::now());
+    Period { from: args.since.map(time), until: args.until.map(time) }
+}
+
+/// Narrows a request to the part of a log that the arguments select.
+fn narrowed(args: &LogsArgs, request: Request) -> Request {
+    let request = since(request, args.since, Duration::ZERO)
         .query_opt("follow", args.follow.then_some("true"))
         .query_opt("previous", args.previous.then_some("true"))
-        .query_opt("timestamps", args.timestamps.then_some("true"))
-        .query_opt("tailLines", tail(args).map(|lines| lines.to_string()))
-        .query_opt("sinceSeconds", since.map(|seconds| seconds.to_string()))
-}
-
-fn log_request(source: &ContainerLog) -> Request {
-    Request::get(object_path(&source.pod, Some(Subresource::Log)))
-        .accept("*/*")
-        .query("container", source.container.clone())
-}
-
-/// Copies a log to stdout line by line, with a prefix if requested.
-async fn lines(client: &Client, request: Request, prefix: Option<String>) -> Result<(), CliError> {
-    let prefix = prefix.unwrap_or_default();
-    let mut lines = client.stream(request).await?.lines();
-    while let Some(line) = lines.next().await? {
-        print::line(&format!("{prefix}{}", String::from_utf8_lossy(&line)))?;
+        .query_opt("tailLines", tail(args).map(|lines| lines.to_string()));
+    if period(args).is_bounded() {
+        return with_times(request);
     }
-    Ok(())
+    request.query_opt("timestamps", args.timestamps.then_some("true"))
+}
+
+/// Adds a log's start, which the user named `elapsed` ago. A duration is measured on the node's clock.
+fn since(request: Request, start: Option<Moment>, elapsed: Duration) -> Request {
+    match start {
+        Some(Moment::Ago(ago)) => {
+            request.query("sinceSeconds", ago.saturating_add(elapsed).as_secs().max(1).to_string())
+        }
+        Some(Moment::At(time)) => request.query("sinceTime", time.rfc3339()),
+        None => request,
+    }
 }
 
 impl ContainerLog {

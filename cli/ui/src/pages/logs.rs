@@ -5,9 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use maud::{Markup, html};
 use serde_json::Value;
-use skiff_api::{Key, Kind, Millis, Subresource, json};
-use skiff_client::{Request, request::object_path};
-use skiff_objects::Pod;
+use skiff_api::{Key, Kind, Millis, json};
+use skiff_client::Request;
+use skiff_objects::{AnyObject as _, Pod, Workload};
+use skiff_operations::objects::logs::{self, Period, Subject};
+use skiff_operations::objects::pods::selector;
 
 use super::application;
 use crate::api::{Api, Fetched, container_names, now};
@@ -15,18 +17,19 @@ use crate::link::Link;
 use crate::view::View;
 use crate::widgets;
 
-/// The most containers that are read, of the newest pods.
-const CONTAINERS_MAX: usize = 12;
+/// The most runs of containers that are read.
+const RUNS_MAX: usize = 24;
 const LINES_SHOWN: usize = 500;
 /// The longest line that is shown, in characters.
 const LINE_MAX: usize = 2000;
 /// The choices of how far back to read, in minutes.
-const PERIODS: [(&str, &str); 5] = [
-    ("", "Any time"),
+const PERIODS: [(&str, &str); 6] = [
+    ("", "Current pods"),
     ("5", "Last 5 minutes"),
     ("60", "Last hour"),
     ("360", "Last 6 hours"),
     ("1440", "Last 24 hours"),
+    ("10080", "Last week"),
 ];
 
 /// How much is read of each container.
@@ -46,25 +49,22 @@ const FILTERED_LINES: usize = 5000;
 const DOWNLOAD: Limits = Limits { tail: None, bytes: 16 << 20, timeout: Duration::from_secs(30) };
 
 /// The times that the link selects, in UTC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Range {
-    from: Option<Millis>,
-    until: Option<Millis>,
+fn period(link: &Link, now: Millis) -> Period {
+    // A browser leaves out the seconds if they are zero.
+    let time = |name| {
+        [":00Z", "Z"].into_iter().find_map(|end| Millis::parse(&format!("{}{end}", link.get(name))))
+    };
+    let minutes = link.get("last").parse::<u32>().ok();
+    let recent = minutes.map(|minutes| now.before(Duration::from_secs(u64::from(minutes) * 60)));
+    Period { from: time("from").or(recent), until: time("until") }
 }
 
-impl Range {
-    fn of(link: &Link, now: Millis) -> Self {
-        // A browser leaves out the seconds if they are zero.
-        let time = |name| {
-            [":00Z", "Z"]
-                .into_iter()
-                .find_map(|end| Millis::parse(&format!("{}{end}", link.get(name))))
-        };
-        let minutes = link.get("last").parse::<u32>().ok();
-        let recent =
-            minutes.map(|minutes| now.before(Duration::from_secs(u64::from(minutes) * 60)));
-        Self { from: time("from").or(recent), until: time("until") }
-    }
+/// One run of a container.
+struct Run {
+    pod_created: Millis,
+    /// `POD/CONTAINER`.
+    name: String,
+    request: Request,
 }
 
 struct Line {
@@ -102,15 +102,11 @@ fn readable(line: &str) -> String {
 
 async fn read(
     api: &Api,
-    pod: &Value,
-    container: &str,
+    run: &Run,
     from: Option<Millis>,
     limits: Limits,
 ) -> Option<Fetched<Vec<u8>>> {
-    let request = Request::get(object_path(&json::key(Kind::Pod, pod), Some(Subresource::Log)))
-        .accept("*/*")
-        .query("container", container)
-        .query("timestamps", "true")
+    let request = logs::with_times(run.request.clone())
         .query_opt("sinceTime", from.map(Millis::rfc3339))
         .query_opt("tailLines", limits.tail.map(|lines| lines.to_string()))
         .query("limitBytes", limits.bytes.to_string());
@@ -119,63 +115,117 @@ async fn read(
 }
 
 impl Merged {
+    /// The runs that may have lines in the period, oldest first. Without a period, only the current ones.
+    async fn find_runs(
+        &mut self,
+        api: &Api,
+        workloads: &[(Key, Value)],
+        period: Period,
+    ) -> Fetched<Vec<Run>> {
+        let list = |(key, object): &(Key, Value)| {
+            let labels = selector(key.kind, Workload::of(object)).map(|labels| labels.to_string());
+            let key = key.clone();
+            async move {
+                let subject = match &labels {
+                    Some(labels) if key.kind == Kind::Service => Subject::Selector(labels),
+                    Some(_) | None => Subject::Object(key.kind, &key.name),
+                };
+                logs::ended_runs(&api.client, &key.namespace, subject, period).await
+            }
+        };
+        let lists: Vec<_> = workloads.iter().filter(|_| period.is_bounded()).map(list).collect();
+        let mut runs = Vec::new();
+        for found in join_all(lists).await {
+            let found = found?;
+            for node in found.unreachable_nodes {
+                self.notes.push(format!(
+                    "Node {node} does not answer; the lines of its replaced pods are missing."
+                ));
+            }
+            for (pod, run) in
+                found.items.iter().flat_map(|item| item.runs.iter().map(|run| (&item.pod, run)))
+            {
+                let name = format!("{}/{}", pod.name, run.container);
+                runs.push(Run {
+                    pod_created: Millis(pod.created_millis),
+                    name,
+                    request: logs::ended_run(pod, run),
+                });
+            }
+        }
+        self.notes.sort();
+        self.notes.dedup();
+        for pod in api.pods(workloads).await?.iter().rev() {
+            let pod_created =
+                Millis::parse(pod.metadata().creation_timestamp_text()).unwrap_or_default();
+            runs.extend(container_names(Pod::of(pod)).map(|container| Run {
+                pod_created,
+                name: format!("{}/{container}", json::name(pod)),
+                request: logs::current_run(&json::key(Kind::Pod, pod), container),
+            }));
+        }
+        runs.retain(|run| !period.ends_before(run.pod_created));
+        runs.sort_by_key(|run| run.pod_created);
+        Ok(runs)
+    }
+
     async fn read(
         api: &Api,
         link: &Link,
         workloads: &[(Key, Value)],
         limits: Limits,
     ) -> Fetched<Self> {
-        let range = Range::of(link, now());
-        let pods = api.pods(workloads).await?;
-        let mut containers = Vec::new();
-        for pod in &pods {
-            containers.extend(container_names(Pod::of(pod)).map(|name| (pod, name)));
-        }
+        let period = period(link, now());
         let mut merged = Self::default();
-        if range.from.zip(range.until).is_some_and(|(from, until)| until < from) {
+        let mut runs = Box::pin(merged.find_runs(api, workloads, period)).await?;
+        if period.from.is_some_and(|from| period.ends_before(from)) {
             merged.notes.push("The range ends before it begins.".into());
         }
-        if containers.len() > CONTAINERS_MAX {
-            merged.notes.push(format!(
-                "Only the {CONTAINERS_MAX} newest of {} containers were read.",
-                containers.len()
-            ));
-            containers.truncate(CONTAINERS_MAX);
+        if runs.len() > RUNS_MAX {
+            let has_start = !link.get("from").is_empty();
+            let (which, count) = (if has_start { "oldest" } else { "newest" }, runs.len());
+            merged
+                .notes
+                .push(format!("Only the {RUNS_MAX} {which} of {count} containers were read."));
+            runs.drain(if has_start { RUNS_MAX..count } else { 0..count - RUNS_MAX });
         }
-        let reads: Vec<_> =
-            containers.iter().map(|(pod, name)| read(api, pod, name, range.from, limits)).collect();
+        let reads: Vec<_> = runs.iter().map(|run| read(api, run, period.from, limits)).collect();
         let logs = join_all(reads).await;
         let filter = link.get("q").to_lowercase();
-        for ((pod, container), log) in containers.into_iter().zip(logs) {
-            let source = format!("{}/{container}", json::name(pod));
+        for (Run { name, .. }, log) in runs.into_iter().zip(logs) {
             match log {
-                None => merged.notes.push(format!("{source}: its node does not answer.")),
-                Some(Err(error)) => merged.notes.push(format!("{source}: {error}")),
-                Some(Ok(bytes)) => merged.add(source, &bytes, range, &filter, limits),
+                None => merged.notes.push(format!("{name}: its node does not answer.")),
+                Some(Err(error)) => merged.notes.push(format!("{name}: {error}")),
+                Some(Ok(bytes)) => merged.add(name, &bytes, period, &filter, limits),
             }
         }
         merged.lines.sort_by_key(|line| line.time);
         Ok(merged)
     }
 
-    fn add(&mut self, name: String, log: &[u8], range: Range, filter: &str, limits: Limits) {
-        let mut last = Millis::default();
-        for (time, text) in
-            String::from_utf8_lossy(log).lines().filter_map(|line| line.split_once(' '))
-        {
+    fn add(&mut self, name: String, log: &[u8], period: Period, filter: &str, limits: Limits) {
+        let text = String::from_utf8_lossy(log);
+        if let Some(gap) = text.lines().next().and_then(|line| logs::gap(line.as_bytes())) {
+            self.notes.push(format!("{name}: {gap}."));
+        }
+        let (mut last, mut count) = (Millis::default(), 0);
+        for (time, text) in text.lines().filter_map(|line| line.split_once(' ')) {
             let Some(time) = Millis::parse(time) else {
                 continue;
             };
-            last = time;
-            if range.until.is_none_or(|until| time <= until) && text.to_lowercase().contains(filter)
-            {
+            (last, count) = (time, count + 1);
+            if !period.ends_before(time) && text.to_lowercase().contains(filter) {
                 self.lines.push(Line { time, source: self.sources.len(), text: readable(text) });
             }
         }
-        if log.len() >= limits.bytes && range.until.is_none_or(|until| last < until) {
+        if log.len() >= limits.bytes && period.until.is_none_or(|until| last < until) {
             self.notes.push(format!(
                 "{name}: too long; it was read until {}. Choose a later start.",
                 last.rfc3339()
+            ));
+        } else if !filter.is_empty() && limits.tail == Some(count) {
+            self.notes.push(format!(
+                "{name}: only its last {count} lines were searched. Choose a start."
             ));
         }
         self.sources.push(name);
@@ -250,7 +300,7 @@ mod tests {
         ];
         for (name, query, expected, notes) in cases {
             let mut merged = Merged::default();
-            let range = Range::of(&Link::parse(&format!("?{query}")), Millis(0));
+            let range = period(&Link::parse(&format!("?{query}")), Millis(0));
             merged.add("p/c".into(), log, range, "", Limits { bytes: log.len(), ..PAGE });
             let texts =
                 merged.lines.iter().map(|line| line.text.as_str()).collect::<Vec<_>>().join(" ");

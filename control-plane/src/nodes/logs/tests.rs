@@ -1,6 +1,5 @@
 use serde_json::{Value, json};
 use skiff_api::Revision;
-use skiff_api::logs::KeptRun;
 
 use super::*;
 use crate::identity::pki::Pki;
@@ -75,6 +74,7 @@ fn a_node_supplies_logs_only_of_pods_that_were_its_own() {
             uid: None,
             owner: Some("Deployment/web"),
             selector: None,
+            since: None,
         };
         let runs = ["main", "x&y"]
             .map(|container| KeptRun { container: container.into(), restart_count: 0 });
@@ -82,5 +82,37 @@ fn a_node_supplies_logs_only_of_pods_that_were_its_own() {
         let found = search.verified(node, vec![KeptPod { receipt, runs }]);
         assert_eq!(found.len(), expected, "{case}");
         assert!(found.iter().all(|pod| pod.runs.len() == 1), "{case}");
+    }
+}
+
+#[test]
+fn a_period_has_the_runs_of_an_existing_pod_before_its_current_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let authorities = Pki::open(dir.path(), &Default::default()).unwrap().authorities();
+    let mut restarted = pod().to_value();
+    restarted["status"]["containerStatuses"] = json!([{"name": "main", "restartCount": 3,
+        "lastState": {"terminated": {"finishedAt": "1970-01-01T00:01:00Z"}}}]);
+    let state =
+        State::restore(Revision(1), [namespace("s1"), Object::from_value(restarted).unwrap()]);
+    let run =
+        |restart_count: &u32| KeptRun { container: "main".into(), restart_count: *restart_count };
+    // Columns: the period's start in seconds, the runs that the node lists, the result.
+    let cases: [(i64, &[u32], &[u32]); 3] =
+        [(0, &[], &[2]), (0, &[1, 2, 3], &[1, 2]), (90, &[], &[])];
+    for (since, kept, expected) in cases {
+        let search = Search {
+            state: &state,
+            authorities: &authorities,
+            namespace: "shop",
+            name: None,
+            uid: None,
+            owner: None,
+            selector: None,
+            since: Some(Millis(since * 1000)),
+        };
+        let mut found = vec![DeletedPod { pod: described(), runs: kept.iter().map(run).collect() }];
+        search.add_existing(&mut found);
+        assert_eq!(found.len(), 1);
+        assert_eq!(found[0].runs, expected.iter().map(run).collect::<Vec<_>>());
     }
 }

@@ -20,8 +20,6 @@ use crate::runtime::{
 
 /// The label of a container with [`ContainerSpec::oom_group`], for which Docker has no setting.
 pub(super) const OOM_GROUP: &str = "io.skiff.oom-group";
-/// Number of log files kept per container. Rotation deletes the oldest.
-const LOG_FILES: &str = "3";
 /// Size at which a log file is rotated.
 const LOG_FILE_SIZE: &str = "10m";
 
@@ -283,7 +281,8 @@ const fn propagation(wanted: Propagation) -> Option<MountBindOptionsPropagationE
 
 /// Forces uncompressed `json-file` logs, which [`super::logs`] can read, whatever the daemon's defaults are.
 fn json_file_log() -> HostConfigLogConfig {
-    let config = [("max-size", LOG_FILE_SIZE), ("max-file", LOG_FILES), ("compress", "false")];
+    let files = super::log_paths::FILES.to_string();
+    let config = [("max-size", LOG_FILE_SIZE), ("max-file", &files), ("compress", "false")];
     let config = config.map(|(key, value)| (key.to_owned(), value.to_owned()));
     HostConfigLogConfig { typ: Some("json-file".to_owned()), config: Some(HashMap::from(config)) }
 }

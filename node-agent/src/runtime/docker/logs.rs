@@ -14,6 +14,7 @@ use futures_util::{StreamExt as _, stream};
 use tokio::sync::mpsc;
 
 use super::error::{Subject, classify, optional, within};
+use super::log_paths::is_cut;
 use crate::runtime::{
     ContainerId, LogChunk, LogOptions, RuntimeError, RuntimeOperation, RuntimeStream,
 };
@@ -107,6 +108,9 @@ async fn read(
         files.skip_to_last(lines).await.map_err(unreadable)?;
     }
     let mut lines = Lines::new(options.timestamps, options.since);
+    if options.gaps && options.tail.is_none() && is_cut(path) {
+        lines.begin_after_gap();
+    }
     let mut end = pin!(end);
     let mut has_exited = !options.follow;
     loop {

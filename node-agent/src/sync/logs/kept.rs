@@ -1,31 +1,27 @@
-//! The last lines of removed containers, on disk. Nothing is held in memory, and all functions do blocking I/O.
+//! The logs of removed containers, on disk. Nothing is held in memory, and all functions do blocking I/O.
 //!
 //! Each pod has a directory `logs/NAMESPACE_UID/` in the data directory, with its `receipt` and one file
-//! `CONTAINER.ATTEMPT.log` per run. A file is the end of Docker's log file, in the same format.
+//! `CONTAINER.ATTEMPT.log` per run, in Docker's format. The file's modification time is that of the container's removal.
+//! An empty `CONTAINER.ATTEMPT.log.cut` says that earlier lines were dropped.
 
+mod shares;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::io::{self, Seek as _, SeekFrom};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use skiff_api::logs::{KeptPod, KeptRun, PODS_MAX, is_plain};
-use skiff_util::disk::{self, Durability};
+use skiff_api::logs::{KeptPod, KeptRun, is_plain};
+use skiff_util::disk::{self, Durability, Space};
 
 use crate::host::ignore_not_found;
 use crate::runtime::Container;
+use crate::runtime::docker::log_paths::{cut_mark, is_cut, oldest_first};
 
-/// Bytes kept of one run: some thousand lines. Copying them takes about a millisecond.
-const RUN_BYTES_MAX: u64 = 512 << 10;
-/// Bytes kept on one node. The oldest runs are removed first.
-const TOTAL_BYTES_MAX: u64 = 64 << 20;
-/// Runs kept of one container, so that a crash loop does not displace the logs of other pods.
-const RUNS_MAX: usize = 3;
 /// The name of a pod's receipt file.
 const RECEIPT: &str = "receipt";
 
@@ -61,35 +57,29 @@ impl KeptLogs {
         (is_plain(namespace) && is_plain(uid)).then(|| self.dir.join(format!("{namespace}_{uid}")))
     }
 
-    /// Writes a file of a pod. Readers never see a part of it.
-    fn write(&self, namespace: &str, uid: &str, name: &str, content: &[u8]) -> io::Result<()> {
+    fn create_pod_dir(&self, namespace: &str, uid: &str) -> io::Result<PathBuf> {
         let dir = self.pod_dir(namespace, uid);
         let dir = dir.ok_or(io::ErrorKind::InvalidFilename)?;
         // Logs may contain secrets.
         DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
-        let draft = dir.join("draft").with_extension(name.replace('.', "-"));
-        disk::replace(&dir.join(name), &draft, 0o666, Durability::Cached, content)
+        Ok(dir)
     }
 
     pub(super) fn store_receipt(&self, namespace: &str, uid: &str, text: &str) -> io::Result<()> {
-        self.write(namespace, uid, RECEIPT, text.as_bytes())
+        let path = self.create_pod_dir(namespace, uid)?.join(RECEIPT);
+        let draft = path.with_extension("draft");
+        disk::replace(&path, &draft, 0o666, Durability::Cached, text.as_bytes())
     }
 
-    /// Copies the end of a container's log, whose newest file is `log`.
+    /// Copies a container's log, whose newest file is `log`.
     pub(crate) fn keep(&self, container: &Container, log: &Path) -> io::Result<()> {
-        let mut records = last_bytes(log, RUN_BYTES_MAX)?;
-        let missing = RUN_BYTES_MAX.saturating_sub(records.len() as u64);
-        let mut rotated = log.as_os_str().to_owned();
-        rotated.push(".1");
-        if let Ok(earlier) = last_bytes(rotated.as_ref(), missing) {
-            records = [earlier, records].concat();
+        let dir = self.create_pod_dir(&container.pod.namespace, &container.pod.uid)?;
+        let target = dir.join(file_name(&container.name, container.attempt));
+        if is_cut(log) {
+            File::create(cut_mark(&target))?;
         }
-        if records.len() as u64 == RUN_BYTES_MAX {
-            let cut = records.iter().position(|byte| *byte == b'\n');
-            records.drain(..cut.map_or(0, |at| at + 1));
-        }
-        let (pod, name) = (&container.pod, file_name(&container.name, container.attempt));
-        self.write(&pod.namespace, &pod.uid, &name, &records)
+        let limit = shares::budget(Space::of(&dir)?, 0);
+        copy_end(&oldest_first(log), limit, &target, SystemTime::now())
     }
 
     /// The file of a run, if it is kept.
@@ -98,16 +88,17 @@ impl KeptLogs {
         runs.iter().find(|file| file.run == *run).map(RunFile::path)
     }
 
-    /// The pods of a namespace that have kept runs. If `uid` is not empty, only that pod, and also without runs.
-    pub(crate) fn list(&self, namespace: &str, uid: &str) -> Vec<KeptPod> {
+    /// The pods of a namespace that have runs which were removed within `period`. If `uid` is not empty, only that pod,
+    /// and also without runs.
+    pub(crate) fn list(&self, namespace: &str, uid: &str, period: Duration) -> Vec<KeptPod> {
         let prefix = format!("{namespace}_");
         let is_wanted = |dir: &PathBuf| {
             let found = last_name(dir).strip_prefix(&prefix);
             found.is_some_and(|found| uid.is_empty() || found == uid)
         };
         let read = |dir: PathBuf| {
-            let runs: Vec<KeptRun> =
-                self.current_runs(&dir).into_iter().map(|file| file.run).collect();
+            let recent = self.current_runs(&dir).into_iter().filter(|file| file.age <= period);
+            let runs: Vec<KeptRun> = recent.map(|file| file.run).collect();
             if runs.is_empty() && uid.is_empty() {
                 return None;
             }
@@ -131,11 +122,21 @@ impl KeptLogs {
         exists: impl Fn(&str) -> bool,
     ) -> io::Result<Option<Duration>> {
         let dirs: Vec<PathBuf> = entries(&self.dir).collect();
-        let runs = dirs.iter().flat_map(|dir| runs_in(dir, now)).collect();
-        let (kept, surplus) = within_limits(runs, self.retention);
-        for file in surplus {
+        let runs: Vec<RunFile> = dirs.iter().flat_map(|dir| runs_in(dir, now)).collect();
+        let used = runs.iter().map(|file| file.bytes).sum();
+        let space = Space::nearest(&self.dir).ok_or(io::ErrorKind::NotFound)?;
+        let plan = shares::divide(runs, self.retention, shares::budget(space, used));
+        for file in plan.removed {
             ignore_not_found(fs::remove_file(file.path()))?;
+            ignore_not_found(fs::remove_file(cut_mark(&file.path())))?;
         }
+        for (file, limit) in plan.cut {
+            File::create(cut_mark(&file.path()))?;
+            if limit < file.bytes {
+                copy_end(&[file.path()], limit, &file.path(), now - file.age)?;
+            }
+        }
+        let kept = plan.kept;
         let in_use: BTreeSet<&PathBuf> = kept.iter().map(|file| &file.pod_dir).collect();
         for dir in dirs.iter().filter(|dir| !in_use.contains(dir)) {
             let uid = last_name(dir).split_once('_').map(|(_, uid)| uid);
@@ -149,30 +150,38 @@ impl KeptLogs {
 }
 
 impl RunFile {
+    /// The namespace and the container's name, which the pods of one service have in common.
+    fn source(&self) -> (String, String) {
+        let namespace = last_name(&self.pod_dir).split('_').next().unwrap_or_default();
+        (namespace.to_owned(), self.run.container.clone())
+    }
+
     fn path(&self) -> PathBuf {
         let name = file_name(&self.run.container, self.run.restart_count);
         self.pod_dir.join(name)
     }
 }
 
-/// Splits the runs into those to keep and those to remove. Newer runs are preferred.
-fn within_limits(mut runs: Vec<RunFile>, retention: Duration) -> (Vec<RunFile>, Vec<RunFile>) {
-    runs.sort_by_key(|file| (file.age, Reverse(file.run.restart_count)));
-    let mut pods: BTreeMap<PathBuf, BTreeMap<String, usize>> = BTreeMap::new();
-    let mut bytes = 0;
-    runs.into_iter().partition(|file| {
-        let has_room = pods.len() < PODS_MAX || pods.contains_key(&file.pod_dir);
-        if !has_room || file.age >= retention || bytes + file.bytes > TOTAL_BYTES_MAX {
-            return false;
+/// Replaces `target` with at most the last `limit` bytes of `sources`. Readers skip a first record that is incomplete.
+fn copy_end(sources: &[PathBuf], limit: u64, target: &Path, removed: SystemTime) -> io::Result<()> {
+    let draft = target.with_extension("draft");
+    let copy = || {
+        let sizes = sources.iter().map(|path| Ok(fs::metadata(path)?.len()));
+        let sizes = sizes.collect::<io::Result<Vec<u64>>>()?;
+        let mut surplus = sizes.iter().sum::<u64>().saturating_sub(limit);
+        if surplus > 0 {
+            File::create(cut_mark(target))?;
         }
-        let containers = pods.entry(file.pod_dir.clone()).or_default();
-        let count = containers.entry(file.run.container.clone()).or_default();
-        *count += 1;
-        if *count <= RUNS_MAX {
-            bytes += file.bytes;
+        let mut copy = File::create(&draft)?;
+        for (path, size) in sources.iter().zip(sizes) {
+            let mut source = File::open(path)?;
+            surplus -= source.seek(SeekFrom::Start(surplus.min(size)))?;
+            io::copy(&mut source, &mut copy)?;
         }
-        *count <= RUNS_MAX
-    })
+        copy.set_modified(removed)?;
+        fs::rename(&draft, target)
+    };
+    copy().inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 fn file_name(container: &str, attempt: u32) -> String {
@@ -202,13 +211,4 @@ pub(super) fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 fn last_name(path: &Path) -> &str {
     let name = path.file_name().and_then(|name| name.to_str());
     name.unwrap_or_default()
-}
-
-fn last_bytes(path: &Path, count: u64) -> io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    let start = file.metadata()?.len().saturating_sub(count);
-    file.seek(SeekFrom::Start(start))?;
-    let mut bytes = Vec::new();
-    file.take(count).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }

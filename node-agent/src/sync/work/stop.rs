@@ -22,7 +22,7 @@ use crate::sync::handler::{Handler, HandlerTarget};
 const GRACE_MIN: Duration = Duration::from_secs(2);
 
 /// The longest time by which keeping a container's log delays its removal. It normally takes a few milliseconds.
-const KEEP_LOG_TIMEOUT: Duration = Duration::from_secs(2);
+const KEEP_LOG_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long slow clients may keep a stopped pod's claim from its successor.
 const CLAIM_LINGER_MAX: Duration = Duration::from_secs(10);
@@ -99,7 +99,7 @@ impl PodWorker {
         grace.saturating_sub(self.stop_started.map(|at| at.elapsed()).unwrap_or_default())
     }
 
-    /// Copies the end of a container's log, which is about to be removed with the container.
+    /// Copies a container's log, which is about to be removed with the container.
     async fn keep_log(&self, id: &ContainerId) -> io::Result<()> {
         let logs = self.tools.kept_logs.clone();
         let found = self.observed.by_id(id).filter(|_| logs.is_enabled());

@@ -43,7 +43,7 @@ fn a_deployment_script_runs() {
         $compose exec db busybox ln -s busybox /bin/tar
         $compose cp prod.yaml db:/copy; $compose cp db:/copy back; cmp prod.yaml back
         same "$($compose ps -a --format json db | grep -o '"State":"[a-z]*"')" '"State":"running"'
-        same "$($compose logs --no-color --no-log-prefix --tail all --since 2020-01-01T00:00:00Z web | xargs)" 'v2 v2'
+        same "$($compose logs --no-color --no-log-prefix --tail all --since 2020-01-01T00:00:00Z web | xargs)" 'v1 v2 v2'
         fails --tail $compose logs -n 1
         fails 'cannot be extended' $compose stop -t 60
         $compose up -d --force-recreate -t 1 db; [ "$($compose ps -q db)" != $db ]

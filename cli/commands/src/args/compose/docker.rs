@@ -6,8 +6,6 @@ use std::ffi::OsString;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
 
-use crate::args::Moment;
-
 /// The flags that are accepted and change nothing, by subcommand. A flag is `[SHORT,]LONG`, with `=` if it has a value.
 #[rustfmt::skip]
 const IGNORED: [(&str, &str); 13] = [
@@ -28,7 +26,7 @@ const IGNORED: [(&str, &str); 13] = [
 
 /// The flags that are refused, by subcommand, with the reason.
 #[rustfmt::skip]
-const REFUSED: [(&str, &str, &str); 23] = [
+const REFUSED: [(&str, &str, &str); 22] = [
     ("up", "abort-on-container-exit abort-on-container-failure exit-code-from=", "`up` ends when the services are ready; `skiff compose run SERVICE` exits with a service's code"),
     ("up", "attach= attach-dependencies", "`up` does not show the services' output; `skiff compose logs -f` does"),
     ("up", "no-recreate", "a release updates each service that it includes; name the others, with --no-deps"),
@@ -37,7 +35,6 @@ const REFUSED: [(&str, &str, &str); 23] = [
     ("up", "V,renew-anon-volumes", "anonymous volumes are kept as data; give the service `x-skiff: {disposable: true}`, or run `down --volumes SERVICE`"),
     ("up", "w,watch-files", "pods do not follow local files; run `up --build` again"),
     ("down ps ls logs exec run cp stop start restart pull build config", "dry-run", "only `up` has a plan to show"),
-    ("logs", "until=", "logs have only a beginning to choose; use --timestamps, and filter them"),
     ("exec", "d,detach", "a command ends with its connection; start it with `sh -c 'nohup COMMAND >/dev/null 2>&1 &'`"),
     ("exec", "privileged", "a command has the rights of its service; see `skiff debug --profile sysadmin`"),
     ("run", "d,detach", "the pod is removed when this command ends; for work in the background, add a service"),
@@ -170,11 +167,6 @@ pub(super) fn tail(text: &str) -> Result<i64, std::num::ParseIntError> {
 }
 
 /// Unlike other moments, it may be a bare number of seconds.
-pub(super) fn since(text: &str) -> Result<Moment, Refusal> {
-    let ago = skiff_api::duration::read(text).map(Moment::Ago);
-    ago.map_or_else(|| text.parse().map_err(Refusal), Ok)
-}
-
 pub(super) fn state(text: &str) -> Result<String, Refusal> {
     let state = text.trim_start_matches("status=");
     let states = ["created", "running", "restarting", "removing", "exited", "paused", "dead"];

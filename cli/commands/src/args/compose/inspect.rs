@@ -69,9 +69,12 @@ pub struct ComposeLogsArgs {
     /// Number of most recent lines to show of each pod [default: all]
     #[arg(long, value_name = "LINES", value_parser = docker::tail)]
     pub tail: Option<i64>,
-    /// Only show lines newer than this, such as 5m, 1h or 2026-05-01T12:00:00Z
-    #[arg(long, value_name = "TIME", value_parser = docker::since)]
+    /// Only show lines newer than this, such as 5m, 1h or 2026-05-01T12:00:00Z, also those of replaced pods
+    #[arg(long, value_name = "TIME", value_parser = crate::args::parse_moment)]
     pub since: Option<Moment>,
+    /// Only show lines older than this, also those of replaced pods
+    #[arg(long, value_name = "TIME", value_parser = crate::args::parse_moment, conflicts_with = "follow")]
+    pub until: Option<Moment>,
     /// Prefix each line with its timestamp
     #[arg(short, long)]
     pub timestamps: bool,

@@ -1,12 +1,12 @@
-//! Prints the last lines that nodes keep of deleted pods.
+//! Prints the logs that nodes keep of deleted pods and earlier runs.
 
-use skiff_api::logs::{DeletedPod, DeletedPods, KeptRun};
-use skiff_api::{Key, Kind, Millis, protocol};
-use skiff_client::Request;
+use skiff_api::logs::{DeletedPod, KeptRun};
+use skiff_api::{Key, Kind, Millis};
 use skiff_objects::AnyObject as _;
+use skiff_operations::objects::logs::{Period, Subject, ended_run, ended_runs};
 
 use super::select::{Group, LogSubject};
-use super::{ContainerLog, print_each, request};
+use super::{ContainerLog, narrowed, period, print_each};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -15,21 +15,17 @@ use crate::output::print;
 /// The target's deleted pods, oldest first. `group` is `None` if the target is a pod, or no longer exists.
 pub(super) async fn list(
     cluster: &Cluster,
+    args: &LogsArgs,
     target: &LogSubject,
     group: Option<&Group>,
 ) -> Result<Vec<DeletedPod>, CliError> {
-    let (filter, value) = match (target, group) {
-        (LogSubject::Object(Kind::Pod, name), _) => ("name", name.clone()),
-        (LogSubject::Selector(selector), _) => ("labelSelector", selector.clone()),
-        (LogSubject::Object(Kind::Service, _), Some(group)) => {
-            ("labelSelector", group.selector.clone())
-        }
-        (LogSubject::Object(kind, name), _) => ("owner", format!("{}/{name}", kind.info().name)),
+    let subject = match (target, group) {
+        (LogSubject::Selector(selector), _) => Subject::Selector(selector),
+        (LogSubject::Object(Kind::Service, _), Some(group)) => Subject::Selector(&group.selector),
+        (LogSubject::Object(kind, name), _) => Subject::Object(*kind, name),
     };
-    let request = Request::get(protocol::LOGS_DELETED)
-        .query("namespace", cluster.namespace.clone())
-        .query(filter, value);
-    let found: DeletedPods = cluster.client.json(request).await?;
+    let period = if wants_all_runs(args) { period(args) } else { Period::default() };
+    let found = ended_runs(&cluster.client, &cluster.namespace, subject, period).await?;
     for node in &found.unreachable_nodes {
         print::warning(&format!(
             "node {node} is unreachable; the logs of its deleted pods are missing"
@@ -67,15 +63,12 @@ pub(super) async fn show(
             let source = ContainerLog {
                 pod: Key::new(Kind::Pod, &pod.namespace, &pod.name),
                 container: run.container.clone(),
+                node: pod.node.clone(),
             };
-            let request = request(args, &source)
-                .query("uid", pod.uid.clone())
-                .query("node", pod.node.clone())
-                .query("restartCount", run.restart_count.to_string());
-            logs.push((source, request));
+            logs.push((source, narrowed(args, ended_run(pod, run))));
         }
     }
-    if let (true, [only]) = (logs.is_empty(), pods) {
+    if let (true, [only]) = (logs.is_empty() && !wants_all_runs(args), pods) {
         let kept = only
             .runs
             .iter()
@@ -89,11 +82,19 @@ pub(super) async fn show(
     print_each(cluster, args, logs).await
 }
 
-/// The last run of each selected container, or the one before it for `--previous`.
+fn wants_all_runs(args: &LogsArgs) -> bool {
+    args.deleted && !args.previous && period(args).is_bounded()
+}
+
+/// The runs of the selected containers: all of a period, or else the last, or the one before it for `--previous`.
 fn runs<'a>(deleted: &'a DeletedPod, args: &LogsArgs) -> Vec<&'a KeptRun> {
     let named = args.container.as_ref();
     let named = named.unwrap_or(&deleted.pod.default_container);
+    let is_selected = |run: &&KeptRun| args.all_containers || run.container == *named;
+    if wants_all_runs(args) {
+        return deleted.runs.iter().filter(is_selected).collect();
+    }
     let containers = deleted.runs.chunk_by(|a, b| a.container == b.container);
     let runs = containers.filter_map(|runs| runs.iter().rev().nth(usize::from(args.previous)));
-    runs.filter(|run| args.all_containers || run.container == *named).collect()
+    runs.filter(is_selected).collect()
 }

@@ -7,10 +7,11 @@ use skiff_client::{ClientError, Event, ListOptions, Request, Watcher};
 use skiff_objects::AnyObject as _;
 use tokio::task::JoinSet;
 
+use super::copy::lines;
 use super::pods::Pods;
 use super::reader::Reader;
 use super::select::Group;
-use super::{ContainerLog, lines, report_error};
+use super::{ContainerLog, report_error};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::json;
@@ -36,8 +37,11 @@ pub(super) async fn all(
     check_count(logs.len(), args)?;
     let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
     for (source, request) in logs {
-        let (client, prefix) = (cluster.client.clone(), args.prefix.then(|| source.prefix()));
-        tasks.spawn(async move { (lines(&client, request, prefix).await, source) });
+        let (client, args) = (cluster.client.clone(), args.clone());
+        tasks.spawn(async move {
+            let copied = async { lines(client.stream(request).await?, &args, &source).await };
+            (copied.await, source)
+        });
     }
     while let Some(ended) = tasks.join_next().await {
         if let Ok((Err(error), source)) = ended {
@@ -114,7 +118,7 @@ fn start_readers(
         && let Some((run, position)) = pods.take_due()
     {
         if run.initial.is_none() && !run.is_unconfirmed {
-            let ContainerLog { pod, container } = &run.source;
+            let ContainerLog { pod, container, .. } = &run.source;
             print::note(&format!("Following pod/{}, container {container}", pod.name));
         }
         let mut reader = Reader::new(cluster.client.clone(), args.clone(), run, position);

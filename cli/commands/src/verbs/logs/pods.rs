@@ -22,7 +22,7 @@ use crate::json;
 use crate::output::error::CliError;
 use crate::output::print;
 
-/// The number of earlier runs that a node can still have: one container, and three kept logs.
+/// The number of missed runs that are read before a container's current one.
 const EARLIER_RUNS_MAX: i64 = 4;
 
 /// The followed pods, by uid. A deleted pod stays until its logs have been read.
@@ -112,9 +112,9 @@ impl<'a> Pods<'a> {
                 source: ContainerLog {
                     pod: json::key(Kind::Pod, pod),
                     container: log.container.clone(),
+                    node: pod.spec().node_name().to_owned(),
                 },
                 uid: uid(pod),
-                node: pod.spec().node_name().to_owned(),
                 restart_count,
                 initial: std::mem::take(&mut log.is_initial).then_some(began),
                 is_unconfirmed: current.is_none(),

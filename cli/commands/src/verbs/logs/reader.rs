@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use skiff_api::{Millis, Reason};
 use skiff_client::{Client, Request};
+use skiff_operations::objects::logs::{current_run, gap};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::position::{self, Position};
-use super::{ContainerLog, log_request, tail};
+use super::{ContainerLog, since, tail};
 use crate::args::LogsArgs;
 use crate::output::error::CliError;
 use crate::output::print;
@@ -22,7 +23,6 @@ const ENDED_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Run {
     pub(super) source: ContainerLog,
     pub(super) uid: String,
-    pub(super) node: String,
     pub(super) restart_count: i64,
     /// When the command started, if the run had a log by then. `--tail` and `--since` apply only to such runs.
     pub(super) initial: Option<Instant>,
@@ -113,6 +113,12 @@ impl Reader {
         let (mut overlap, mut is_repeat) = (self.position.overlap(), false);
         let mut expects_repeat = self.printed > 0;
         while let Some(line) = lines.next().await? {
+            if self.printed == 0
+                && let Some(gap) = gap(&line)
+            {
+                self.warn(&gap);
+                continue;
+            }
             let (stamp, text) = position::split(&line);
             is_repeat = stamp.map_or(is_repeat, |stamp| overlap.repeats(stamp));
             if std::mem::take(&mut expects_repeat) && !is_repeat {
@@ -143,9 +149,9 @@ impl Reader {
     }
 
     fn base_request(&self) -> Request {
-        log_request(&self.run.source)
+        current_run(&self.run.source.pod, &self.run.source.container)
             .query("uid", self.run.uid.clone())
-            .query("node", self.run.node.clone())
+            .query("node", self.run.source.node.clone())
             .query("restartCount", self.run.restart_count.to_string())
             .query("timestamps", "true")
     }
@@ -157,14 +163,10 @@ impl Reader {
             (None, Some(began)) => {
                 // If an earlier response had no line, then every line is new.
                 let tail = if self.has_opened { None } else { tail(&self.args) };
-                let since = self
-                    .args
-                    .since
-                    .map(|ago| ago.saturating_add(began.elapsed()))
-                    .map(|ago| ago.as_secs().max(1).to_string());
-                request
+                let has_start = self.args.since.is_some() && !self.has_opened;
+                since(request, self.args.since, began.elapsed())
                     .query_opt("tailLines", tail.map(|lines| lines.to_string()))
-                    .query_opt("sinceSeconds", since)
+                    .query_opt("gaps", has_start.then_some("true"))
             }
             (None, None) => request,
         }

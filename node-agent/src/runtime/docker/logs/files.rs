@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::POLL_INTERVAL;
 use super::lines::LineStarts;
+use crate::runtime::docker::log_paths::rotated;
 
 /// Maximum number of log files kept open, so that a slow client can still read them after Docker deletes them. They
 /// hold up to 160 MB of disk space.
@@ -69,11 +70,7 @@ impl Files {
         let last = self.open.back().map(|file| file.id);
         let mut newer: Vec<LogFile> = Vec::new();
         for number in 0.. {
-            let mut path = self.path.clone().into_os_string();
-            if number > 0 {
-                path.push(format!(".{number}"));
-            }
-            let file = match File::open(path).await {
+            let file = match File::open(rotated(&self.path, number)).await {
                 Ok(file) => file,
                 // During a rotation, `log` briefly does not exist.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && number == 0 => continue,

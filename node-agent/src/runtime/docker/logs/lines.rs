@@ -80,6 +80,8 @@ impl LineStarts {
 pub(super) struct Lines {
     timestamps: bool,
     since: Option<Millis>,
+    /// Whether lines are missing before the next record.
+    is_after_gap: bool,
     open: PerStream<PartialLine>,
     completed: Vec<(LogStream, BytesMut)>,
 }
@@ -96,7 +98,13 @@ impl Lines {
     /// Creates the line assembler. If `timestamps` is set, each line is prefixed with its time. Records older than
     /// `since` are skipped.
     pub(super) fn new(timestamps: bool, since: Option<Millis>) -> Self {
-        Self { timestamps, since, open: PerStream::default(), completed: Vec::new() }
+        let (open, completed) = Default::default();
+        Self { timestamps, since, is_after_gap: false, open, completed }
+    }
+
+    /// Starts the output with a line that has only the time of the first record, unless that is before `since`.
+    pub(super) fn begin_after_gap(&mut self) {
+        self.is_after_gap = true;
     }
 
     /// Adds the next record of the log.
@@ -104,6 +112,7 @@ impl Lines {
         let Some(record) = Record::read(record) else {
             return;
         };
+        let is_after_gap = std::mem::take(&mut self.is_after_gap);
         if let Some(since) = self.since {
             if Millis::parse(&record.time).is_some_and(|at| at < since) {
                 return;
@@ -111,6 +120,9 @@ impl Lines {
             self.since = None;
         }
         let stream = record.stream();
+        if is_after_gap {
+            self.completed.push((stream, format!("{}\n", record.time).as_str().into()));
+        }
         let open = self.open.of(stream);
         if self.timestamps && !open.begun {
             open.text.extend_from_slice(stamp(&record.time).as_bytes());
