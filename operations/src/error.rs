@@ -246,6 +246,30 @@ pub enum Refusal {
         "the project has changed since release {0}; choose a release from `skiff releases` for `skiff rollback`"
     )]
     Superseded(u32),
+    /// A release would bring back a value that was replaced in the cluster.
+    #[error(
+        "that release would give {service} a former value of {variable}, and has no record of where it is used; deploy its code again, or go on with --force"
+    )]
+    FormerValue {
+        /// The variable in the cluster.
+        variable: String,
+        /// The service that uses it.
+        service: String,
+    },
+    /// A variable's name is invalid. It is not quoted, because it may be a misplaced value.
+    #[error(
+        "a variable's name has at most 253 letters, digits and underscores, and does not begin with a digit"
+    )]
+    VariableName,
+    /// A variable would decide which project is meant.
+    #[error("{0} is read before the cluster is asked; keep it in .env or in the shell")]
+    ComposeVariable(String),
+    /// No program could get this value.
+    #[error("the value of {0} has a null byte, or more than the 128 KiB that Linux allows")]
+    VariableValue(String),
+    /// A variable that is to be removed is not set.
+    #[error("the project has no variable {0} in the cluster; see `skiff env ls`")]
+    NoVariable(String),
     /// Another command has changed the project after this one's plan was made.
     #[error(
         "nothing was changed, because another command has changed the project meanwhile, which is at release {0} now; see `skiff releases`, and repeat this command if it is still right"

@@ -4,11 +4,11 @@
 //! | module | purpose |
 //! |---|---|
 //! | `view` | typed views of a project's objects |
-//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried`, `writers` | pure: what ran, what should run, what comes next, and what to return to |
+//! | `snapshot`, `basis`, `target`, `order`, `judge`, `back`, `back_with_data`, `identity`, `carried`, `writers`, `renewal` | pure: what ran, what should run, what comes next, and what to return to |
 //! | `machine`, `ledger`, `details` | pure: what a state machine reads, records and asks for |
 //! | `opening`, `releasing`, `switch`, `taking_back`, `returning` | pure: the state machines |
 //! | `executor` | performs their actions |
-//! | `project`, `store`, `lease`, `observe`, `check`, `points` | the requests behind those actions |
+//! | `project`, `store`, `lease`, `observe`, `check`, `points`, `variables` | the requests behind those actions |
 //! | `attempt`, `rehearsal`, `rollback`, `undo`, `removal`, `restoring`, `failure` | what commands call, and get back |
 //! | `dependencies` | the recorded order of `depends_on` |
 
@@ -35,6 +35,7 @@ mod project;
 mod rehearsal;
 mod releasing;
 mod removal;
+mod renewal;
 mod restoring;
 mod returning;
 mod rollback;
@@ -46,6 +47,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod undo;
+mod variables;
 pub mod view;
 mod writers;
 
@@ -63,6 +65,7 @@ pub use rollback::Rollback;
 pub use switch::Running;
 pub use target::{CHECK, Dependency, Role, Service, Target, Until};
 pub use undo::{DOWN_PROGRAM, Undo, note_refusal};
+pub use variables::Variables;
 pub use writers::{is_data_path, is_system_path};
 
 /// A stored object with its key.

@@ -11,6 +11,7 @@ mod cluster;
 mod compose;
 mod create;
 mod diagnose;
+mod env;
 mod gateways;
 pub mod help;
 mod image;
@@ -46,6 +47,7 @@ pub use compose::{
 };
 pub use create::{BindingArgs, CreateKind, DataArgs, NewObject, SecretKind};
 pub use diagnose::{HistoryArgs, Moment, PlanArgs, UiArgs, UndoCommandArgs, WhyArgs};
+pub use env::{EnvArgs, EnvCommand};
 pub use gateways::{GatewayCommand, GatewayShowArgs, HostArgs, ShareArgs};
 pub use image::{ImageCommand, LoadArgs, docker_host};
 pub use node::{AddNodeArgs, CleanArgs, NodeCommand, RebootArgs, RemoveNodeArgs};
@@ -119,6 +121,8 @@ pub enum Command {
     Releases(ReleasesArgs),
     /// Return a project to the code and settings of an earlier release
     Rollback(RollbackArgs),
+    /// Keep a project's variables, such as its passwords, in the cluster
+    Env(EnvArgs),
     /// Run a Compose file, with the commands and flags of `docker compose`
     #[command(subcommand)]
     Compose(ComposeCommand),

@@ -9,6 +9,7 @@
 //! | `placement` | finds out from the cluster where a project's data is |
 //! | `up`, `down` | make a release of the objects, and delete them; `build`, `pull` and `import` |
 //! | `source`, `releases`, `rollback` | find a release's commit, list the releases, and return to one |
+//! | `env`, `variables` | `skiff env`; give a project those variables, and record where it uses variables |
 //! | `deploy` | makes a project of one service from a Dockerfile |
 //! | `config`, `list`, `inspect`, `once` | `config`; `ps` and `ls`; `logs`, `exec` and `cp`; `run` |
 //! | `control`, `grace`, `stale` | `stop`, `start` and `restart`; their `-t`; the check of a restart's files |
@@ -20,6 +21,7 @@ mod convert;
 pub(crate) mod deploy;
 mod diagnostic;
 mod down;
+pub(crate) mod env;
 mod files;
 mod grace;
 mod host_data;
@@ -39,6 +41,7 @@ mod source;
 mod stale;
 mod text;
 mod up;
+mod variables;
 mod versions;
 
 #[cfg(test)]

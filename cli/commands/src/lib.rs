@@ -30,6 +30,7 @@ pub async fn run(
         Command::Deploy(args) => Box::pin(compose::deploy::run(connection, &args)).await,
         Command::Releases(args) => Box::pin(compose::releases::run(connection, &args)).await,
         Command::Rollback(args) => Box::pin(compose::rollback::run(connection, &args)).await,
+        Command::Env(args) => Box::pin(compose::env::run(connection, &args)).await,
         Command::Compose(command) => Box::pin(compose::run(connection, &command)).await,
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
         Command::Status(args) => admin::status::run(connection, &args).await,

@@ -26,6 +26,9 @@ pub(crate) enum Write {
     Run,
     Fix,
     Undo,
+    /// Sets one of the variables that a project has in the cluster.
+    SetVariable,
+    UnsetVariable,
 }
 
 /// An action that runs a `skiff` command.
@@ -42,7 +45,7 @@ pub(crate) enum Command {
 }
 
 /// Each action with its path and its label.
-const NAMES: [(Action, &str, &str); 17] = [
+const NAMES: [(Action, &str, &str); 19] = [
     (Action::Rollback, "rollback", "Roll back"),
     (Action::Write(Write::Scale), "scale", "Scale"),
     (Action::Write(Write::Restart), "restart", "Restart"),
@@ -54,6 +57,8 @@ const NAMES: [(Action, &str, &str); 17] = [
     (Action::Write(Write::Run), "run", "Run now"),
     (Action::Write(Write::Fix), "fix", "Fix"),
     (Action::Write(Write::Undo), "undo", "Undo"),
+    (Action::Write(Write::SetVariable), "set-variable", "Set variable"),
+    (Action::Write(Write::UnsetVariable), "unset-variable", "Unset"),
     (Action::Command(Command::Backup), "backup", "Back up now"),
     (Action::Command(Command::Restore), "restore", "Restore"),
     (Action::Command(Command::Clone), "clone", "Clone"),
@@ -109,7 +114,9 @@ impl Action {
             Write::Drain => {
                 access.may("patch", key, "") && access.may("create", &any(Kind::Pod), "eviction")
             }
-            Write::Edit | Write::Undo => access.may("update", key, ""),
+            Write::Edit | Write::Undo | Write::SetVariable | Write::UnsetVariable => {
+                access.may("update", key, "")
+            }
             Write::Create => access.may("create", &any(key.kind), ""),
             Write::Delete => access.may("delete", key, ""),
             Write::Run => access.may("create", &any(Kind::Job), ""),

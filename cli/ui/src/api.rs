@@ -11,6 +11,7 @@ use skiff_client::{
     Client, ClientError, ListOptions, Request, request::collection_path, request::object_path,
 };
 use skiff_objects::{AnyObject as _, Pod, Workload};
+use skiff_operations::release::Project;
 
 use crate::memo::{Memo, Slow};
 
@@ -107,6 +108,17 @@ pub(crate) fn container_names(pod: &Pod) -> impl Iterator<Item = &str> {
 }
 
 impl Api {
+    /// A project, for reading.
+    pub(crate) fn project(&self, namespace: &str, name: &str) -> Project {
+        Project {
+            client: self.client.clone(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+            format_8_name: name.to_owned(),
+            observer: std::sync::Arc::new(drop),
+        }
+    }
+
     pub(crate) async fn get<T: DeserializeOwned>(&self, request: Request) -> Fetched<T> {
         Box::pin(self.client.json(request)).await
     }

@@ -11,6 +11,7 @@ mod object;
 mod overview;
 mod releases;
 mod specifics;
+mod variables;
 
 use std::collections::BTreeSet;
 

@@ -5,3 +5,4 @@ pub mod lease;
 pub mod points;
 pub mod release;
 pub mod request;
+pub mod variables;

@@ -287,6 +287,7 @@ impl Restore<'_> {
             return Err(DataFailure::NotInBackup(backup.id.clone(), self.scope.describe()).into());
         }
         self.record_choices(backup, plan);
+        self.compare_variables(plan, &backup.time).await?;
         self.report = Report {
             backup: backup.id.clone(),
             time: backup.time.clone(),

@@ -137,10 +137,11 @@ pub(super) struct Restoration<'a> {
 }
 
 impl Basis {
-    /// What brings back the release with this snapshot and this number. It opens nothing that is closed today.
+    /// What brings back the release with this snapshot and this number. It opens nothing that is closed today, and keeps
+    /// the values of the variables in the cluster.
     pub(super) fn restoration(&self, snapshot: &Snapshot, number: u32) -> Target {
         let restoration = Restoration {
-            snapshot: &snapshot.guarded(&self.guards()).0,
+            snapshot: &self.renewed(snapshot).0.guarded(&self.guards()).0,
             namespace: &self.namespace,
             live: &self.live,
             replicas: replicas_after(self.record.items.iter(), number),

@@ -225,6 +225,7 @@ fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
         age::human(now.0.saturating_sub(point.taken().0)),
         point.time
     )];
+    notes.extend(basis.variables.changed_since(point.taken()).map(|sentence| sentence + "."));
     let mut others = basis.claims();
     others.retain(|claim| !saved.contains(claim));
     for (_, workload) in basis.live.iter().filter(|(key, _)| is_workload(key)) {

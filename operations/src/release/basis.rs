@@ -12,6 +12,7 @@ use skiff_records::release::{Action, Image, Outcome, Record, Release, Standing, 
 
 use super::snapshot::{self, Snapshot, id};
 use super::target::{Service, Target};
+use super::variables::Variables;
 use super::view::{self, Template, is_workload};
 use super::writers::Comparison;
 use super::{Stored, find};
@@ -30,6 +31,8 @@ pub struct Basis {
     pub record: Record,
     /// Its objects, in the order in which they are deleted.
     pub live: Vec<Stored>,
+    /// The variables that it has in the cluster.
+    pub variables: Variables,
     pub(super) namespace: String,
     /// The objects of the current release.
     pub(super) snapshot: Snapshot,
@@ -49,7 +52,8 @@ impl Basis {
         snapshot: Snapshot,
         live: Vec<Stored>,
     ) -> Self {
-        let mut basis = Self { record, live, namespace: namespace.to_owned(), snapshot };
+        let namespace = namespace.to_owned();
+        let mut basis = Self { record, live, namespace, snapshot, ..Self::default() };
         basis.record.interrupt();
         basis.settle();
         basis

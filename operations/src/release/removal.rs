@@ -78,6 +78,10 @@ impl Project {
                 client.delete(&json::key(kind, &object), &DeleteOptions::default()).await?;
             }
         }
+        let variables = skiff_records::variables::key(&self.namespace, &self.name);
+        if client.get_opt::<Value>(&variables).await?.is_some() {
+            client.delete(&variables, &DeleteOptions::default()).await?;
+        }
         let mut points = catalog::read(client, Some(&self.namespace)).await?.points;
         points.retain(|point| names.contains(&point.claim));
         Ok(points.into_iter().map(|point| point.location).collect())

@@ -161,6 +161,7 @@ impl Returning {
         let force = self.options.force;
         if !force {
             ledger.basis.check_images(&earlier)?;
+            ledger.basis.check_variables(&facts.snapshot)?;
         }
         let target = Arc::new(ledger.basis.restoration(&facts.snapshot, earlier.number));
         ledger.release.step = Step::Check;

@@ -104,7 +104,12 @@ impl Project {
                 } else {
                     self.snapshot(&earlier.content).await?
                 };
-                notes = returning_variables(&Snapshot::of(&basis.live), &snapshot);
+                let (renewed, kept) = basis.renewed(&snapshot);
+                notes = returning_variables(&Snapshot::of(&basis.live), &renewed);
+                if !kept.is_empty() {
+                    let kept = kept.into_iter().collect::<Vec<_>>().join(", ");
+                    notes.push(format!("It uses today's values of {kept}, from `skiff env`."));
+                }
                 notes.extend(snapshot.guarded(&basis.guards()).1);
                 basis.restoration(&snapshot, number)
             }

@@ -130,7 +130,8 @@ impl Project {
             Some(current) => self.snapshot(&current.content).await?,
             None => Snapshot::default(),
         };
-        Ok(Basis::new(&self.namespace, record, snapshot, self.objects().await?))
+        let (live, variables) = tokio::try_join!(self.objects(), self.variables())?;
+        Ok(Basis { variables, ..Basis::new(&self.namespace, record, snapshot, live) })
     }
 
     pub(super) async fn snapshot(&self, secrets: &[String]) -> Result<Snapshot, Error> {

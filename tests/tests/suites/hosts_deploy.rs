@@ -122,6 +122,7 @@ mod full {
     mod moves;
     mod previous;
     mod sqlite;
+    mod variables;
     mod visitors;
 
     use super::*;

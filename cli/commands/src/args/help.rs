@@ -9,7 +9,10 @@ use super::absent;
 
 /// The headings of `skiff --help`, each with its commands. The daily ones come first.
 pub const GROUPS: [(&str, &str); 9] = [
-    ("Daily work", "deploy releases rollback status why logs plan apply undo history ui compose"),
+    (
+        "Daily work",
+        "deploy releases rollback env status why logs plan apply undo history ui compose",
+    ),
     ("Inspect", "get describe events top explain wait"),
     ("Run workloads", "rollout scale autoscale set expose image gateway"),
     ("Change objects", "create edit patch replace label annotate delete"),

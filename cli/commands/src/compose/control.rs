@@ -61,7 +61,7 @@ pub(super) async fn run_restart(cluster: &Cluster, args: &RestartArgs) -> Result
         add_dependents(&running, &mut deployed.names, |link| link.restarts);
     }
     if !args.keep_files {
-        stale::check(cluster, &control.of.project, &deployed)?;
+        stale::check(cluster, &control.of.project, &deployed).await?;
     }
     let restarted = bring_up(cluster, &deployed.all, &deployed.names, true, control.timeout);
     grace::within(cluster, deployed.selected(), args.stop.grace, Box::pin(restarted)).await

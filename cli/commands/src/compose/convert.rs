@@ -107,8 +107,10 @@ pub(super) struct Context<'a> {
     pub project: &'a ProjectName,
     /// Absolute path of the project directory.
     pub project_dir: &'a Path,
-    /// Variables from the environment and from `.env`.
+    /// Variables from the environment, the cluster and `.env`.
     pub variables: &'a Variables,
+    /// Those of them that the project has in the cluster. They also replace the entries of an `env_file`.
+    pub in_cluster: &'a Variables,
     /// The enabled profiles.
     pub profiles: &'a [String],
     /// The cluster.

@@ -38,11 +38,11 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
     let id = ProjectName::new(&name, &name);
     let project = |basis: &Basis| {
         check_origin(basis, &name)?;
-        let mut variables = match args.env_files[..] {
+        let kept = match args.env_files[..] {
             [] => variables(basis, &name)?,
             _ => Variables::new(),
         };
-        variables.extend(given.clone());
+        let variables = super::variables::for_deploy(basis, kept, &given);
         let inherited = basis.inherited().map(|release| release.migrate.clone());
         let migrate = args.migrate.clone().or(inherited).unwrap_or_default();
         if !args.discard_flags {
@@ -53,7 +53,7 @@ pub(crate) async fn run(connection: &Connection, args: &DeployArgs) -> Result<()
         let mut project =
             Project::single(id.clone(), dir.clone(), service, daily_points, variables);
         project.migrate = migrate;
-        Ok(project)
+        project.with(basis.variables.values.clone())
     };
     let changing_flags = |basis: &Basis| {
         let mut flags = given_flags(args, &given);

@@ -4,6 +4,7 @@
 mod env_file;
 mod merge;
 mod origins;
+pub(super) mod parts;
 mod variables;
 mod yaml;
 
@@ -298,19 +299,21 @@ impl<'a> Loader<'a> {
 /// Fills in what a project takes from its variables by name: `environment` entries without a value, and the content of
 /// configs and secrets.
 fn inherit_variables(project: &mut Value, variables: &Variables) {
+    let lookup = |name: &str| variables.get(name).cloned();
+    let value_of = |name: &str| Some(parts::enclose(name, lookup(name)?, &lookup));
     for service in merge::section(project, "services") {
         let environment = service.get_mut("environment").and_then(Value::as_object_mut);
         for (name, value) in environment.into_iter().flatten().filter(|(_, value)| value.is_null())
         {
-            *value = variables.get(name).cloned().into();
+            *value = value_of(name).into();
         }
     }
     for section in ["configs", "secrets"] {
         for definition in merge::section(project, section).filter_map(Value::as_object_mut) {
             let name = definition.get("environment").and_then(Value::as_str);
-            if let Some(content) = name.and_then(|name| variables.get(name)) {
+            if let Some(content) = name.and_then(value_of) {
                 definition.remove("environment");
-                definition.insert("content".to_owned(), content.as_str().into());
+                definition.insert("content".to_owned(), content.into());
             }
         }
     }
@@ -342,7 +345,7 @@ pub(super) fn read_variables(
 }
 
 /// Reads a file as text, without its byte order mark. The name `-` stands for standard input.
-fn read_text(read_path: PathReader<'_>, file: &SourceFile) -> Result<String, CliError> {
+pub(super) fn read_text(read_path: PathReader<'_>, file: &SourceFile) -> Result<String, CliError> {
     let path = match file.name.as_str() {
         "-" => Path::new(files::STDIN),
         _ => &file.path,

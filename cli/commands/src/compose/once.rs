@@ -16,9 +16,8 @@ use skiff_records::release::DEFAULT_HOSTNAME;
 
 use super::convert::{Destination, OrderedService, Secrecy};
 use super::inspect::{self, Deployed};
-use super::project::Project;
 use super::up::{self, undeployed};
-use super::{control, deploy, marks, text};
+use super::{control, deploy, marks, text, variables};
 use crate::args::{ComposeRunArgs, Connection, ReleaseArgs, TargetArgs, UpArgs};
 use crate::client::connect::Cluster;
 use crate::json;
@@ -49,7 +48,10 @@ pub(super) async fn run(
     let name = &text::name(&service.concat());
     let known =
         Destination { is_up: true, selected: deployed.names.clone(), ..Destination::default() };
-    let project = Project::read(&args.of.project).ok().filter(|project| project.defines(name));
+    let project = match variables::read_project(cluster, &args.of.project).await {
+        Err(error @ CliError::Client(_)) => return Err(error),
+        read => read.ok().filter(|project| project.defines(name)),
+    };
     let steps: Vec<OrderedService> =
         project.iter().flat_map(|project| project.try_convert(&known).0.steps).collect();
     let stored = deployed.selected().next();

@@ -9,6 +9,7 @@ use skiff_api::manifest::Place;
 use super::convert::{self, Context, Conversion, Destination};
 use super::diagnostic::{Diagnostic, Diagnostics, KeyPath, Severity, line_of};
 use super::files::{self, normalize_path};
+use super::load::parts::MARKING;
 use super::load::{Loader, SourceFile, Variables};
 use crate::args::ProjectArgs;
 use crate::output::error::CliError;
@@ -80,6 +81,10 @@ pub(super) struct Project {
     pub dir: PathBuf,
     value: Value,
     variables: Variables,
+    /// The variables that it has in the cluster, with the shell's values where those hide them.
+    in_cluster: Variables,
+    /// What it was read from.
+    args: ProjectArgs,
     profiles: Vec<String>,
     /// Diagnostics from loading the files.
     remarks: Vec<Diagnostic>,
@@ -96,8 +101,40 @@ impl Project {
 
     /// Reads the project given on the command line, or the nearest one in the current directory or its parents.
     pub(super) fn read(args: &ProjectArgs) -> Result<Self, CliError> {
+        Self::read_with(args, Variables::new())
+    }
+
+    /// The same project with variables that rank between its files and the shell.
+    pub(super) fn with(&self, in_cluster: Variables) -> Result<Self, CliError> {
+        if self.has_file() {
+            return Self::read_with(&self.args, in_cluster);
+        }
+        let mut project = self.clone();
+        project.variables.extend(in_cluster.clone());
+        project.in_cluster = in_cluster;
+        Ok(project)
+    }
+
+    /// The same project with [marks](super::load::parts) around the values of variables.
+    pub(super) fn marked(&self) -> Result<Self, CliError> {
+        let mut in_cluster = self.in_cluster.clone();
+        in_cluster.insert(MARKING.to_owned(), String::new());
+        let mut project = self.with(in_cluster)?;
+        project.in_cluster.remove(MARKING);
+        Ok(project)
+    }
+
+    /// The value of a variable.
+    pub(super) fn variable(&self, name: &str) -> Option<&String> {
+        self.variables.get(name)
+    }
+
+    fn read_with(args: &ProjectArgs, mut in_cluster: Variables) -> Result<Self, CliError> {
         let here = env::current_dir().map_err(CliError::file("find", Path::new(".")))?;
         let mut variables = environment();
+        for (name, value) in &mut in_cluster {
+            *value = variables.entry(name.clone()).or_insert_with(|| value.clone()).clone();
+        }
         let remarks = Diagnostics::default();
         let (sources, given_dir) = locate(args, &here, &mut variables, &remarks)?;
         let dir = PathBuf::from(normalize_path(&given_dir));
@@ -123,6 +160,8 @@ impl Project {
             dir,
             value,
             variables,
+            in_cluster,
+            args: args.clone(),
             profiles,
             remarks: remarks.into_list(),
             texts,
@@ -144,6 +183,8 @@ impl Project {
             migrate: String::new(),
             dir,
             variables: environment(),
+            in_cluster: Variables::new(),
+            args: ProjectArgs::default(),
             profiles: Vec::new(),
             remarks: Vec::new(),
             texts: Vec::new(),
@@ -234,6 +275,7 @@ impl Project {
             project: &self.id,
             project_dir: &self.dir,
             variables: &self.variables,
+            in_cluster: &self.in_cluster,
             profiles: &self.profiles,
             target,
             read_path: &read_path,

@@ -6,19 +6,18 @@ use skiff_operations::release::view::Template;
 
 use super::convert::Destination;
 use super::inspect::Deployed;
-use super::project::Project;
-use super::versions;
+use super::{variables, versions};
 use crate::args::ProjectArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
 
 /// Without the project's files there is nothing to compare.
-pub(super) fn check(
+pub(super) async fn check(
     cluster: &Cluster,
     args: &ProjectArgs,
     deployed: &Deployed,
 ) -> Result<(), CliError> {
-    let Ok(project) = Project::read(args) else {
+    let Ok(project) = variables::read_project(cluster, args).await else {
         return Ok(());
     };
     let known =

@@ -80,6 +80,7 @@ fn with_policies(
         project: &ProjectName::new("shop", "old"),
         project_dir: Path::new("/home/ann/shop"),
         variables: &variables,
+        in_cluster: &Variables::new(),
         profiles: &profiles,
         target: &Destination { namespace: "default".into(), node: Some("n1".into()), ..target },
         read_path: &look,

@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use super::convert::{self, Conversion};
 use super::host_data::HostData;
 use super::project::{Project, ProjectName};
-use super::{control, grace, marks, placement, source, text, versions};
+use super::{control, grace, marks, placement, source, text, variables, versions};
 use crate::args::{Connection, DryRun, UpArgs};
 use crate::client::connect::{self, Cluster};
 use crate::client::resource;
@@ -78,20 +78,8 @@ struct Prepared<'a> {
 
 /// Runs `skiff compose up`.
 pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), CliError> {
-    let read = || {
-        let mut project = Project::read(&args.target.project)?;
-        for (service, count) in &args.scale {
-            project.scale(service, *count)?;
-        }
-        project.check(&convert::Destination {
-            is_up: true,
-            selected: text::names(&args.services),
-            ..convert::Destination::default()
-        })?;
-        Ok(project)
-    };
     let connection = &super::in_namespace(connection, &args.target.project);
-    let project = or_refused(connection, args, read()).await?;
+    let project = or_refused(connection, args, Box::pin(read(connection, args)).await).await?;
     let request = Request {
         id: &project.id,
         dir: &project.dir,
@@ -118,6 +106,26 @@ pub(super) async fn run(connection: &Connection, args: &UpArgs) -> Result<(), Cl
         Ok(())
     };
     grace::within(&cluster, &before, args.grace, Box::pin(released)).await
+}
+
+/// Reads and checks the project, with its variables in the cluster. A mistake in the files is reported also without a cluster.
+async fn read(connection: &Connection, args: &UpArgs) -> Result<Project, CliError> {
+    let mut project = Project::read(&args.target.project)?;
+    let stored = async {
+        let cluster = connect::connect(connection)?;
+        Ok::<_, CliError>(marks::project(&cluster, &project.id).variables().await?.values)
+    };
+    let stored = stored.await;
+    if let Some(stored) = stored.as_ref().ok().filter(|stored| !stored.is_empty()) {
+        variables::name_hidden(&project, stored);
+        project = project.with(stored.clone())?;
+    }
+    for (service, count) in &args.scale {
+        project.scale(service, *count)?;
+    }
+    let selected = text::names(&args.services);
+    project.check(&convert::Destination { is_up: true, selected, ..Default::default() })?;
+    stored.map(|_| project)
 }
 
 /// Passes on the result of a step outside the attempt. A failure is noted in the cluster, for a later `undo`.
@@ -258,8 +266,7 @@ impl Request<'_> {
         source: &Source,
     ) -> Result<Prepared<'a>, CliError> {
         let project = &(self.project)(basis)?;
-        let args = self.args;
-        let existing = &basis.live;
+        let (args, existing) = (self.args, &basis.live);
         if !args.release.force {
             basis.check_source(source).map_err(skiff_operations::Error::from)?;
         }
@@ -283,6 +290,7 @@ impl Request<'_> {
             unpulled.extend(completed.to_build);
         };
         let mut conversion = project.convert(&known)?;
+        variables::record_parts(project, &known, &mut conversion)?;
         if known.clone.is_some() {
             // A clone's claims stay local.
             conversion.wishes.clear();
@@ -448,7 +456,7 @@ impl Prepared<'_> {
     }
 }
 
-async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
+pub(super) async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
     let key = Key::cluster(Kind::Namespace, &cluster.namespace);
     let is_missing = match cluster.client.get_opt::<Value>(&key).await {
         Err(error) if error.is(Reason::Forbidden) => false,

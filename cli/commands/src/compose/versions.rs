@@ -17,7 +17,9 @@ pub(super) fn name(object: &Value) -> Option<String> {
     let is_copy = matches!(object.kind(), "ConfigMap" | "Secret")
         && !object.metadata().labels().has(VARIABLES);
     is_copy.then(|| {
-        let digest = skiff_image::digest(object.to_string().as_bytes());
+        let mut content = object.clone();
+        content.metadata_mut().remove_annotations();
+        let digest = skiff_image::digest(content.to_string().as_bytes());
         format!("{}-{:.8}", json::name(object), digest.hex())
     })
 }

@@ -19,14 +19,8 @@ impl Dialog<'_> {
     pub(super) async fn roll_back(&self) -> Outcome<()> {
         let key = self.form.key().ok_or(Invalid::NoObject)?;
         let number = self.form.get("release").parse().map_err(|_| Invalid::NoObject)?;
-        let name = self.form.get("project");
-        let project = Project {
-            client: self.client(),
-            namespace: key.namespace.to_string(),
-            name: name.to_owned(),
-            format_8_name: name.to_owned(),
-            observer: self.observer(),
-        };
+        let project = self.api.project(&key.namespace, self.form.get("project"));
+        let project = Project { client: self.client(), observer: self.observer(), ..project };
         Box::pin(self.return_to(project, Goal::Number(number))).await
     }
 

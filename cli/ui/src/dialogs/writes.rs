@@ -22,6 +22,11 @@ const OPTIONS: &str = "?fieldManager=skiff-ui&fieldValidation=Strict";
 pub(super) fn inputs(write: Write, form: &Link) -> Markup {
     html! {
         @if write == Write::Scale { label { "Replicas " input type="number" name="replicas" min="0" required value=(form.get("replicas")); } }
+        @if write == Write::SetVariable {
+            label { "Name " input type="text" name="variable" required value=(form.get("variable")); }
+            label { "Value " input type="text" name="value" autocomplete="off" spellcheck="false" value=(form.get("value")); }
+            p.muted { "It takes effect with the project's next release or rollback." }
+        }
         @if write == Write::Create { p.muted { "One or more objects as YAML. Those without a namespace are created in " code { (form.get("in")) } "." } }
         @if matches!(write, Write::Edit | Write::Create) { textarea name="yaml" rows="24" spellcheck="false" aria-label="YAML" { "\n" (form.get("yaml")) } }
     }
@@ -31,6 +36,9 @@ pub(super) fn inputs(write: Write, form: &Link) -> Markup {
 pub(super) async fn prefill(api: &Api, write: Write, form: &Link) -> Outcome<Link> {
     if write == Write::Create {
         return Ok(form.with("yaml", &form.kind().map(skeleton).unwrap_or_default()));
+    }
+    if write == Write::SetVariable {
+        return Ok(form.clone());
     }
     let (key, object) = current(api, form).await?;
     if write == Write::Scale {
@@ -141,6 +149,13 @@ async fn requests(
     Ok(vec![match write {
         Write::Undo => return Ok(Vec::new()),
         Write::Fix => return fix(api, form).await,
+        Write::SetVariable | Write::UnsetVariable => {
+            let value = (write == Write::SetVariable).then(|| form.get("value").to_owned());
+            let project =
+                api.project(&form.key().ok_or(Invalid::NoObject)?.namespace, form.get("project"));
+            let wanted = [(form.get("variable").trim().to_owned(), value)].into();
+            return Ok(Box::pin(project.change_variables(&wanted)).await?.into_iter().collect());
+        }
         Write::Create => return creations(api, form).await,
         Write::Scale => {
             let replicas = form.get("replicas").parse::<u32>().map_err(|_| Invalid::Replicas)?;

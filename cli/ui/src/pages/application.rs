@@ -13,10 +13,9 @@ use skiff_diagnosis::applications::{Application, Applications, pod_count};
 use skiff_diagnosis::{status::Status, why::Explanation};
 use skiff_engine::journal::CommandView;
 use skiff_engine::object::owners::WORKLOADS;
-use skiff_engine::policy::release;
 use skiff_objects::HorizontalPodAutoscaler;
 
-use super::{backups, data, logs, overview, releases};
+use super::{backups, data, logs, overview, releases, variables};
 use crate::action::Write;
 use crate::api::{Api, Fetched, Items, key_of, status_of};
 use crate::link::Link;
@@ -36,7 +35,7 @@ const PART_KINDS: [Kind; 5] =
 
 /// An application, with its workloads.
 pub(super) struct Loaded {
-    application: Application,
+    pub(super) application: Application,
     pub(super) workloads: Vec<(Key, Value)>,
 }
 
@@ -44,7 +43,7 @@ fn is_workload(kind: Kind) -> bool {
     kind == Kind::Pod || WORKLOADS.contains(&kind)
 }
 
-fn members(application: &Application, is_wanted: impl Fn(Kind) -> bool) -> Vec<Key> {
+pub(super) fn members(application: &Application, is_wanted: impl Fn(Kind) -> bool) -> Vec<Key> {
     let keys = application.members.iter().filter_map(key_of);
     keys.filter(|key| is_wanted(key.kind)).take(MEMBERS_MAX).collect()
 }
@@ -77,7 +76,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let namespace = &application.namespace;
     let tab = view.link.get("tab");
     let content = match tab {
-        "variables" => Box::pin(variables(view, &loaded)).await?,
+        "variables" => Box::pin(variables::render(view, &loaded)).await?,
         "deployments" => Box::pin(deployments(view, &loaded)).await?,
         "backups" => Box::pin(backups::of_namespace(view, namespace)).await?,
         "logs" => Box::pin(logs::render(view, &loaded.workloads)).await?,
@@ -218,28 +217,6 @@ fn controllers(
         ]);
     }
     table
-}
-
-async fn variables(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
-    let mut keys =
-        members(&loaded.application, |kind| matches!(kind, Kind::ConfigMap | Kind::Secret));
-    let application = &loaded.application;
-    let record = release::key(Kind::ConfigMap, &application.namespace, &application.name);
-    keys.retain(|key| *key != record);
-    let configs = view.api.objects(&keys).await?;
-    let mut sources = Table::new(&["Object", ""]);
-    for key in &keys {
-        sources.row(key, [reference(view, &key.into()), offer(view, Write::Edit, key, &[])]);
-    }
-    Ok(html! {
-        @for (key, object) in &loaded.workloads {
-            section.card {
-                header { h2 { (reference(view, &key.into())) } (offer(view, Write::Edit, key, &[])) }
-                (workload::variables(view, key, object, &configs).or("It has no variables."))
-            }
-        }
-        (sources.card("ConfigMaps and Secrets"))
-    })
 }
 
 async fn deployments(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {

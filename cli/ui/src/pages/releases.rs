@@ -1,7 +1,5 @@
 //! The table of a project's releases.
 
-use std::sync::Arc;
-
 use maud::{Markup, html};
 use skiff_api::{Kind, Reason};
 use skiff_diagnosis::applications::{Application, COMPOSE};
@@ -20,13 +18,7 @@ pub(super) async fn render(view: View<'_>, application: &Application) -> Fetched
     if application.origin != COMPOSE {
         return Ok(None);
     }
-    let project = Project {
-        client: view.api.client.clone(),
-        namespace: application.namespace.clone(),
-        name: application.name.clone(),
-        format_8_name: application.name.clone(),
-        observer: Arc::new(drop),
-    };
+    let project = view.api.project(&application.namespace, &application.name);
     let read = async {
         let record = project.releases().await?;
         Ok((project.standing(&record).await?, record))

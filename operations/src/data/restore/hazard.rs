@@ -1,12 +1,17 @@
 //! What a restore does only on the user's word. It refuses before its first write, or leaves the dangerous part out.
 
-use serde_json::Value;
-use skiff_api::Key;
-use skiff_objects::PersistentVolumeClaim;
+use std::collections::BTreeSet;
 
-use super::{Restore, fill};
+use serde_json::Value;
+use skiff_api::{Key, Millis, Reason};
+use skiff_objects::{AnyObject as _, PersistentVolumeClaim};
+use skiff_records::release::COMPOSE_PROJECT;
+use skiff_records::variables;
+
+use super::{Plan, Restore, fill};
 use crate::Error;
 use crate::data::DataFailure;
+use crate::release::Variables;
 
 /// A way in which a restore can lose or expose data, or take a site down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +26,8 @@ pub enum Hazard {
     SharedServices,
     /// People get rights again that were taken from them since the backup.
     FormerRights,
+    /// A project's data returns to a time before one of its variables, such as a password, was changed.
+    FormerValues,
 }
 
 /// A hazard in a plan.
@@ -34,12 +41,13 @@ pub(super) struct Danger {
 
 impl Hazard {
     /// All of them.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::IncompleteData,
         Self::OlderData,
         Self::Downtime,
         Self::SharedServices,
         Self::FormerRights,
+        Self::FormerValues,
     ];
 
     /// Its name after `--accept`.
@@ -51,6 +59,7 @@ impl Hazard {
             Self::Downtime => "downtime",
             Self::SharedServices => "shared-services",
             Self::FormerRights => "former-rights",
+            Self::FormerValues => "former-values",
         }
     }
 
@@ -61,13 +70,40 @@ impl Hazard {
             Self::IncompleteData | Self::OlderData => "choose another backup, or ",
             Self::Downtime => "repair that, or ",
             Self::SharedServices => "make an isolated copy with `skiff clone`, or ",
-            Self::FormerRights => "",
+            Self::FormerRights | Self::FormerValues => "",
         };
         format!("{instead}go on with --accept {}", self.name())
     }
 }
 
 impl Restore<'_> {
+    /// Adds a danger for each project that gets data from before a change of its variables.
+    pub(super) async fn compare_variables(
+        &self,
+        plan: &mut Plan<'_>,
+        time: &str,
+    ) -> Result<(), Error> {
+        if self.clone.is_some() {
+            return Ok(());
+        }
+        let mut projects = BTreeSet::new();
+        for item in plan.items.iter().filter(|item| item.fill.is_some()) {
+            let project = item.object.metadata().labels().get(COMPOSE_PROJECT);
+            projects.extend(project.map(|name| (item.key.namespace.to_string(), name.to_owned())));
+        }
+        for (namespace, name) in projects {
+            let today = match Variables::read(self.client, &namespace, &name).await {
+                Err(error) if error.is(Reason::Forbidden) => continue,
+                read => read?,
+            };
+            if let Some(sentence) = today.changed_since(Millis::parse(time).unwrap_or_default()) {
+                let text = format!("project {name} gets its data of {time}. {sentence}");
+                plan.warn(Some(Hazard::FormerValues), &variables::key(&namespace, &name), text);
+            }
+        }
+        Ok(())
+    }
+
     /// Refuses if a danger has a victim, and is not accepted. A clone replaces nothing, and reaches nothing.
     pub(super) async fn avoid(&self, danger: &Danger) -> Result<(), Error> {
         let Danger { hazard, victim, text } = danger;
@@ -82,6 +118,7 @@ impl Restore<'_> {
                 self.replaces_data() && fill::is_bound(PersistentVolumeClaim::of(&live))
             }
             Hazard::Downtime => self.args.overwrites(self.scope),
+            Hazard::FormerValues => self.replaces_data(),
             Hazard::SharedServices | Hazard::FormerRights => true,
         };
         if does_harm { Err(DataFailure::Hazardous(text.clone(), *hazard).into()) } else { Ok(()) }

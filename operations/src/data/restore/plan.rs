@@ -12,7 +12,7 @@ use skiff_objects::{
     APIService, AnyObject as _, CustomResourceDefinition, PersistentVolume, PersistentVolumeClaim,
     RoleBinding, WebhookConfiguration,
 };
-use skiff_records::release;
+use skiff_records::{release, variables};
 
 use super::choose::{self, Scope, claim_name};
 use super::hazard::{Danger, Hazard};
@@ -93,7 +93,7 @@ pub(super) struct Plan<'a> {
 }
 
 impl Plan<'_> {
-    fn warn(&mut self, hazard: Option<Hazard>, key: &Key, text: String) {
+    pub(super) fn warn(&mut self, hazard: Option<Hazard>, key: &Key, text: String) {
         let danger = |hazard| Danger { hazard, victim: key.clone(), text: text.clone() };
         self.dangers.extend(hazard.map(danger));
         self.warnings.push(text);
@@ -293,9 +293,9 @@ impl<'a> Inputs<'a> {
         *key.namespace == **namespace && labels.any(|(key, value)| key == label && value == name)
     }
 
-    /// Whether an object holds the project's releases. A record that exists stays, so that no number is used twice.
+    /// Whether an object holds the project's releases or variables. A record that exists stays, so that no number is used twice.
     fn is_record(&self, key: &Key, object: &Value) -> bool {
-        self.is_labelled(key, object, release::LABEL)
+        [release::LABEL, variables::LABEL].iter().any(|label| self.is_labelled(key, object, label))
     }
 
     fn covers(&self, key: &Key, object: &Value) -> bool {

@@ -37,5 +37,18 @@ mod full {
         browser.sees("dialog .result", "release 1, as release 4");
         let word = cluster.skiff("exec deploy/web -- busybox env").ok();
         assert!(word.contains("WORD=one"), "{word}");
+
+        browser.click("Close");
+        tab(&browser, "Variables");
+        browser.click("Set variable");
+        browser.sees("dialog[open]", "next release");
+        browser.evaluate("for (const [name, text] of [['variable', 'TOKEN'], ['value', 'hunter2']]) document.querySelector(`dialog input[type=text][name=${name}]`).value = text");
+        browser.click("Show plan");
+        browser.click("Confirm");
+        browser.sees("dialog .result", "Done");
+        browser.click("Close");
+        browser.sees("td", "With the next release");
+        inspect(&browser, "releases-variables");
+        assert!(cluster.skiff("env ls -p store --values").ok().contains("hunter2"));
     }
 }

@@ -38,16 +38,18 @@ pub(super) fn variables(
         let own = || own.iter().find(|(key, _)| key == name)?.1.text();
         context.variables.get(name).cloned().or_else(own)
     };
-    let mut all = Variables::new();
-    for item in service.take_items("env_file") {
-        read_file(&item, context, &outer, &mut all);
-    }
-    all.extend(context.target.variables.clone());
+    let mut all = from_files(service, context, &outer);
     for (name, item) in &own {
         match item.text() {
             Some(value) => all.insert(name.clone(), value),
             None => all.remove(name),
         };
+        let is_other = |value: &String| item.text().as_ref() != Some(value);
+        if secrecy.is_literal(name) && context.in_cluster.get(name).is_some_and(is_other) {
+            item.warn(format!(
+                "this value hides the one from `skiff env`; to use that, write ${{{name}}}"
+            ));
+        }
     }
     all.retain(|name, _| {
         let is_valid = !name.is_empty() && name.chars().all(|c| matches!(c, ' '..='~') && c != '=');
@@ -69,6 +71,29 @@ pub(super) fn variables(
         }
     }
     plain
+}
+
+/// The variables of `env_file`. Those in the cluster replace a file's entries, and count as entries of the project's `.env`.
+fn from_files(service: &mut Fields<'_>, context: &Context<'_>, outer: Lookup<'_>) -> Variables {
+    let (mut all, mut has_default_file) = (Variables::new(), false);
+    for item in service.take_items("env_file") {
+        let path = item.value.get("path").unwrap_or(&item.value).as_str().unwrap_or_default();
+        has_default_file |= context.absolute(path) == context.absolute(".env");
+        read_file(&item, context, outer, &mut all);
+    }
+    for (name, value) in context.in_cluster {
+        if has_default_file {
+            all.insert(name.clone(), value.clone());
+        } else if let Some(own) = all.get_mut(name).filter(|own| *own != value) {
+            service.warn(format!("{name} from `skiff env` hides the value in its env file"));
+            own.clone_from(value);
+        }
+    }
+    all.extend(context.target.variables.clone());
+    for (name, value) in &mut all {
+        *value = load::parts::enclose(name, std::mem::take(value), outer);
+    }
+    all
 }
 
 /// Adds the variables of one entry of `env_file` or `label_file`.

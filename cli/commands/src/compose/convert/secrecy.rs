@@ -57,6 +57,11 @@ impl Secrecy {
         self.is_on && !value.is_empty() && (is_interpolated || is_credential(name, value))
     }
 
+    /// Whether an entry of `environment` has no variable.
+    pub(super) fn is_literal(&self, name: &str) -> bool {
+        self.origins.environment.get(name) == Some(&false)
+    }
+
     /// Whether a part of a command has a credential.
     pub(super) fn is_in(&self, text: &str) -> bool {
         let mut credentials =

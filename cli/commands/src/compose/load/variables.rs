@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use super::parts::{self, MARKING};
 use crate::compose::diagnostic::{Diagnostics, KeyPath};
 
 /// The variables available for interpolation, by name.
@@ -39,7 +40,9 @@ pub(super) fn interpolate_all(
                         remarks.warn(spot, format!("{unset}; using an empty string"));
                     }
                 }
-                *text = filled.text;
+                let is_marked = variables(MARKING).is_some() && !parts::may_have_marks(spot);
+                let plain = is_marked.then(|| parts::split(&filled.text)).flatten();
+                *text = plain.map_or(filled.text, |(plain, _)| plain);
             }
             Err(why) => remarks.error(spot, why),
         },
@@ -124,10 +127,11 @@ fn interpolate_into(
 }
 
 fn push(name: &str, variables: Lookup<'_>, out: &mut Interpolated) {
-    match variables(name) {
-        Some(value) => out.text.push_str(&value),
-        None => out.unset.push(name.to_owned()),
+    let value = variables(name);
+    if value.is_none() {
+        out.unset.push(name.to_owned());
     }
+    out.text.push_str(&parts::enclose(name, value.unwrap_or_default(), variables));
 }
 
 /// Interpolates the inside of `${…}`: a name, optionally followed by an operator such as `:-default`.
@@ -156,8 +160,14 @@ fn interpolate_braced(
     let mut signs = rule.chars();
     let (sign, word) = (signs.next(), signs.as_str());
     match (sign, value) {
-        (Some('-' | '?'), Some(value)) => out.text.push_str(&value),
-        (Some('-'), None) | (Some('+'), Some(_)) => interpolate_into(word, variables, depth, out)?,
+        (Some('-' | '?'), Some(_)) => push(name, variables, out),
+        (Some('-'), None) => {
+            let start = out.text.len();
+            interpolate_into(word, variables, depth, out)?;
+            let default = out.text.split_off(start);
+            out.text.push_str(&parts::enclose(name, default, variables));
+        }
+        (Some('+'), Some(_)) => interpolate_into(word, variables, depth, out)?,
         (Some('+'), None) => {}
         (Some('?'), None) if word.is_empty() => {
             return Err(format!("the variable {name} must be set"));

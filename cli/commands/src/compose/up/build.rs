@@ -6,13 +6,12 @@ use super::images::{Images, build_order};
 use crate::args::BuildArgs;
 use crate::client::connect::Cluster;
 use crate::compose::convert::Destination;
-use crate::compose::project::Project;
-use crate::compose::{marks, text};
+use crate::compose::{marks, text, variables};
 use crate::output::error::CliError;
 use crate::output::print;
 
 pub(crate) async fn run(cluster: &Cluster, args: &BuildArgs) -> Result<(), CliError> {
-    let project = Project::read(&args.of.project)?;
+    let project = variables::read_project(cluster, &args.of.project).await?;
     let known = Destination {
         is_up: true,
         selected: text::names(&args.of.services),

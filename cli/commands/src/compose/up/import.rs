@@ -54,7 +54,7 @@ pub(in crate::compose) fn check_finished(
 
 /// Runs `skiff compose import`.
 pub(crate) async fn run(cluster: &Cluster, args: &ImportArgs) -> Result<(), CliError> {
-    let project = Project::read(&args.target.project)?;
+    let project = crate::compose::variables::read_project(cluster, &args.target.project).await?;
     let deployed = marks::project(cluster, &project.id);
     let basis = Box::pin(deployed.preview()).await?;
     let asked = placement::Asked {

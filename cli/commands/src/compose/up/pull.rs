@@ -22,7 +22,6 @@ use crate::args::{PullArgs, PullPolicy, UpArgs};
 use crate::client::connect::Cluster;
 use crate::client::images::resolve;
 use crate::compose::convert::{Destination, Image, OrderedService};
-use crate::compose::project::Project;
 use crate::compose::{marks, text};
 use crate::output::error::CliError;
 use crate::output::print;
@@ -358,7 +357,7 @@ impl Inspector<'_> {
 
 /// Runs `skiff compose pull`.
 pub(crate) async fn run(cluster: &Cluster, args: &PullArgs) -> Result<(), CliError> {
-    let project = Project::read(&args.of.project)?;
+    let project = crate::compose::variables::read_project(cluster, &args.of.project).await?;
     let mut known = Destination {
         is_up: true,
         selected: text::names(&args.of.services),
