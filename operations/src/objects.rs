@@ -10,6 +10,7 @@ pub mod merge;
 pub mod pods;
 pub mod ready;
 pub mod rollout;
+pub mod variables;
 pub mod write;
 
 use std::time::Duration;

@@ -65,7 +65,6 @@ pub use rollback::Rollback;
 pub use switch::Running;
 pub use target::{CHECK, Dependency, Role, Service, Target, Until};
 pub use undo::{DOWN_PROGRAM, Undo, note_refusal};
-pub use variables::Variables;
 pub use writers::{is_data_path, is_system_path};
 
 /// A stored object with its key.

@@ -97,7 +97,7 @@ fn needs(args: &[String]) -> Vec<Need> {
         needs.extend([Need::Nodes, Need::Buildx, Need::DockerCompose]);
     }
     if all || names.contains(&"gate") {
-        needs.extend([Need::Nodes, Need::Buildx, Need::Mounts, Need::StandIns]);
+        needs.extend([Need::Busybox, Need::Nodes, Need::Buildx, Need::Mounts, Need::StandIns]);
     }
     if all || names.contains(&"streams") {
         needs.push(Need::Clients);
@@ -133,7 +133,15 @@ mod tests {
             &[Need::Nginx, Need::Caddy, Need::Traefik, Need::H2load],
             &[Need::Machines, Need::Nomad, Need::Traefik],
             &[Need::Nodes, Need::WireguardGo],
-            &[Need::Nodes, Need::Buildx, Need::DockerCompose, Need::Clients],
+            &[Need::Nodes, Need::Buildx, Need::DockerCompose],
+            &[
+                Need::Busybox,
+                Need::Nodes,
+                Need::Buildx,
+                Need::Mounts,
+                Need::StandIns,
+                Need::Clients,
+            ],
             &[Need::Nodes, Need::Mounts, Need::Postgres],
             &[Need::Nodes, Need::Curl, Need::S3, Need::Restic],
             &versus,

@@ -196,7 +196,7 @@ impl Search<'_> {
             {
                 let (name, current) = (status.name(), status.restart_count());
                 runs.retain(|run| run.container != name || i64::from(run.restart_count) < current);
-                let ended = Millis::parse(json::text(status, "/lastState/terminated/finishedAt"));
+                let ended = status.last_state().terminated().finished_at();
                 if let Ok(restart_count) = u32::try_from(current - 1)
                     && ended.is_none_or(|ended| ended.after(Duration::from_secs(1)) >= since)
                 {

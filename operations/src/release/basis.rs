@@ -12,13 +12,13 @@ use skiff_records::release::{Action, Image, Outcome, Record, Release, Standing, 
 
 use super::snapshot::{self, Snapshot, id};
 use super::target::{Service, Target};
-use super::variables::Variables;
 use super::view::{self, Template, is_workload};
 use super::writers::Comparison;
 use super::{Stored, find};
 use crate::Refusal;
 use crate::objects::guards::Guards;
 use crate::objects::merge::LAST_APPLIED;
+use crate::objects::variables::Variables;
 use crate::objects::write::{Desired, copy};
 
 /// How many good releases are kept, and how many failed attempts besides.

@@ -30,7 +30,6 @@ pub enum EnvCommand {
         names: Vec<String>,
     },
     /// List the variables, and whether they are in effect
-    #[command(visible_alias = "list")]
     Ls {
         /// Also show their values
         #[arg(long)]

@@ -1,8 +1,8 @@
 //! Gives a project the variables that it has in the cluster, and records where a release uses variables.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
-use skiff_api::json::{at, entries};
-use skiff_objects::AnyObject as _;
+use skiff_objects::{AnyObject as _, Secret, TextMap};
 use skiff_operations::release::Basis;
 use skiff_records::variables::{self, PARTS, PartsByEntry};
 
@@ -90,16 +90,18 @@ fn identity(object: &Value) -> (&str, Option<&str>, Option<&str>) {
 
 /// The entries of a Secret or a ConfigMap that are text.
 fn texts(object: &Value) -> Variables {
-    use base64::Engine as _;
-    let is_encoded = object.kind() == "Secret";
-    let plain = entries(at(object, if is_encoded { "/stringData" } else { "/data" }), "");
-    let plain =
-        plain.filter_map(|(entry, text)| Some((entry.to_owned(), text.as_str()?.to_owned())));
-    let decoded = entries(object, "/data").filter(|_| is_encoded).filter_map(|(entry, text)| {
-        let bytes = base64::prelude::BASE64_STANDARD.decode(text.as_str()?).ok()?;
-        Some((entry.to_owned(), String::from_utf8(bytes).ok()?))
-    });
-    plain.chain(decoded).collect()
+    let texts = |data: &TextMap| -> Variables {
+        data.entries()
+            .filter_map(|(entry, text)| Some((entry.to_owned(), text.as_str()?.to_owned())))
+            .collect()
+    };
+    let mut all = texts(Secret::of(object).data());
+    if object.kind() == "Secret" {
+        let decode = |text: String| String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok();
+        all = all.into_iter().filter_map(|(entry, text)| Some((entry, decode(text)?))).collect();
+        all.extend(texts(Secret::of(object).string_data()));
+    }
+    all
 }
 
 #[cfg(test)]
@@ -114,7 +116,7 @@ services:
     env_file: [.env]
     command: serve --password ${SHOP_WORD}
     environment:
-      SHOP_DEFAULT: x${SHOP_UNSET:-pg}
+      SHOP_TOKEN: x${SHOP_UNSET:-pg}
       SHOP_DIRECT: pg://pg:${SHOP_WORD:?}@pg
       SHOP_USER: ${SHOP_NAME}
     secrets: [word]

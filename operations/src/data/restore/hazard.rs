@@ -11,7 +11,7 @@ use skiff_records::variables;
 use super::{Plan, Restore, fill};
 use crate::Error;
 use crate::data::DataFailure;
-use crate::release::Variables;
+use crate::objects::variables::Variables;
 
 /// A way in which a restore can lose or expose data, or take a site down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
