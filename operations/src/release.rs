@@ -59,6 +59,7 @@ pub use failure::{Aftermath, Failure};
 pub use ledger::Intent;
 pub use project::{LABEL_VERSION, Project, SERVICE_KINDS};
 pub use releasing::Options;
+pub use renewal::Effect;
 pub use restoring::{Leases, create_clone, restore};
 pub use returning::{Decision, RollbackOptions};
 pub use rollback::Rollback;

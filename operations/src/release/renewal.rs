@@ -16,6 +16,29 @@ use super::view::{self, Template};
 use crate::Refusal;
 use crate::objects::merge::LAST_APPLIED;
 
+/// Whether what runs has a variable's value in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+pub enum Effect {
+    /// It has.
+    Current,
+    /// It has another value, or the variable is new.
+    Pending,
+    /// No service has the variable. It may still be in a setting, such as an image's tag.
+    Unused,
+}
+
+impl Effect {
+    /// The answer to "in effect?".
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        match self {
+            Self::Current => "yes",
+            Self::Pending => "with the next release",
+            Self::Unused => "no running service has it",
+        }
+    }
+}
+
 fn parts_of(object: &Value) -> PartsByEntry {
     serde_json::from_str(json::annotation(object, PARTS)).unwrap_or_default()
 }
@@ -90,6 +113,26 @@ impl Snapshot {
 }
 
 impl Basis {
+    /// The effect of each variable in the cluster.
+    #[must_use]
+    pub fn effects(&self) -> BTreeMap<&str, Effect> {
+        let running = Snapshot::of(&self.live);
+        let (_, outdated) = self.renewed(&running);
+        let parts: Vec<_> =
+            running.objects.values().flat_map(|object| parts_of(object).into_values()).collect();
+        let used: BTreeSet<&str> = parts.iter().flat_map(|parts| variables::names(parts)).collect();
+        let effect = |name: &str| {
+            if used.contains(name) && !outdated.contains(name) {
+                Effect::Current
+            } else if used.contains(name) || self.variables.is_pending(name, &self.record) {
+                Effect::Pending
+            } else {
+                Effect::Unused
+            }
+        };
+        self.variables.values.keys().map(|name| (name.as_str(), effect(name))).collect()
+    }
+
     /// An earlier release with today's values, and the variables that have made a difference. An object with new content
     /// gets a new name: that of a stored one with this content, so that its service need not restart.
     pub(super) fn renewed(&self, earlier: &Snapshot) -> (Snapshot, BTreeSet<String>) {
@@ -189,6 +232,10 @@ mod tests {
         assert!(!renewed.objects.contains_key("Secret/web-env-1"));
         basis.live = basis.snapshot.iter("").map(|(key, object)| (key, object.clone())).collect();
         assert_eq!(basis.renewed(&earlier).0, basis.snapshot);
+        basis.variables.values.insert("OTHER".into(), "x".into());
+        assert_eq!(basis.effects(), [("OTHER", Effect::Unused), ("WORD", Effect::Current)].into());
+        basis.variables.values.insert("WORD".into(), "undone".into());
+        assert_eq!(basis.effects()["WORD"], Effect::Pending);
     }
 
     #[test]

@@ -200,8 +200,10 @@ volumes: {state: {}}
         }
         let at = skiff_api::Millis::parse(&error).unwrap();
         let (since, until) = (at.rfc3339(), at.after(Duration::from_secs(1)).rfc3339());
-        let found =
-            compose(&world, &format!("logs --since {since} --until {until} --no-log-prefix web"));
+        let found = compose(
+            &world,
+            &format!("logs --since {since} --until {until} --tail 1 --no-log-prefix web"),
+        );
         assert_eq!((&*found.out, &*found.err), ("the error\n", ""));
         let all = compose(&world, "logs --since 1h --no-log-prefix web").ok();
         let releases: Vec<&str> =

@@ -36,14 +36,16 @@ pub(crate) async fn run(connection: &Connection, args: &EnvArgs) -> Result<(), C
         return print::line("Nothing has changed.");
     }
     let names = wanted.into_keys().collect::<Vec<_>>().join(", ");
-    let verb = if matches!(args.command, EnvCommand::Set { .. }) { "Set" } else { "Removed" };
+    let (verb, effect) = if matches!(args.command, EnvCommand::Set { .. }) {
+        ("Set", "It takes effect with the next `skiff compose up` or `skiff deploy`.")
+    } else {
+        ("Removed", "The next release uses the value in your files, if they have one.")
+    };
     print::line(&format!(
         "{verb} {names} for project {} in namespace {}.",
         project.name, project.namespace
     ))?;
-    print::note(
-        "It takes effect with the next `skiff compose up`, `skiff deploy` or `skiff rollback`.",
-    );
+    print::note(effect);
     Ok(())
 }
 
@@ -121,25 +123,22 @@ async fn list(
     with_values: bool,
     output: Option<VersionFormat>,
 ) -> Result<(), CliError> {
-    let (stored, record) = (project.variables().await?, project.releases().await?);
+    let basis = Box::pin(project.preview()).await?;
+    let stored = &basis.variables;
     let changed = |name: &str| stored.changes.get(name).map_or("", |change| &change.time);
+    let value = |name: &str| stored.values.get(name).filter(|_| with_values);
     if let Some(format) = output {
-        let items = stored.values.iter().map(|(name, value)| {
-            json!({"name": name, "value": with_values.then_some(value), "changed": changed(name), "pending": stored.is_pending(name, &record)})
-        });
-        return print::document(
-            format,
-            &json!({"project": project.name, "items": items.collect::<Vec<_>>()}),
-        );
+        let item = |(name, effect)| json!({"name": name, "value": value(name), "changed": changed(name), "effect": effect});
+        let items: Vec<_> = basis.effects().into_iter().map(item).collect();
+        return print::document(format, &json!({"project": project.name, "items": items}));
     }
     let mut headings = vec!["NAME", "AGE", "IN EFFECT"];
     headings.extend(with_values.then_some("VALUE"));
     let mut table = Table::new(&headings);
-    for (name, value) in &stored.values {
-        let effect = if stored.is_pending(name, &record) { "with the next release" } else { "yes" };
-        let mut cells =
-            vec![name.clone(), age::since(changed(name), age::now()), effect.to_owned()];
-        cells.extend(with_values.then(|| value.clone()));
+    for (name, effect) in basis.effects() {
+        let age = age::since(changed(name), age::now());
+        let mut cells = vec![name.to_owned(), age, effect.describe().to_owned()];
+        cells.extend(value(name).map(|value| value.replace('\n', "\\n")));
         table.row(cells);
     }
     print::table(

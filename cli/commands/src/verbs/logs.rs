@@ -235,7 +235,10 @@ fn narrowed(args: &LogsArgs, request: Request) -> Request {
     let request = since(request, args.since, Duration::ZERO)
         .query_opt("follow", args.follow.then_some("true"))
         .query_opt("previous", args.previous.then_some("true"))
-        .query_opt("tailLines", tail(args).map(|lines| lines.to_string()));
+        .query_opt(
+            "tailLines",
+            tail(args).filter(|_| args.until.is_none()).map(|lines| lines.to_string()),
+        );
     if period(args).is_bounded() {
         return with_times(request);
     }

@@ -25,7 +25,7 @@ pub(super) fn inputs(write: Write, form: &Link) -> Markup {
         @if write == Write::SetVariable {
             label { "Name " input type="text" name="variable" required value=(form.get("variable")); }
             label { "Value " input type="text" name="value" autocomplete="off" spellcheck="false" value=(form.get("value")); }
-            p.muted { "It takes effect with the project's next release or rollback." }
+            p.muted { "It takes effect with the project's next release." }
         }
         @if write == Write::Create { p.muted { "One or more objects as YAML. Those without a namespace are created in " code { (form.get("in")) } "." } }
         @if matches!(write, Write::Edit | Write::Create) { textarea name="yaml" rows="24" spellcheck="false" aria-label="YAML" { "\n" (form.get("yaml")) } }

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use skiff_api::{Kind, Reason};
 use skiff_diagnosis::applications::{Application, COMPOSE};
 use skiff_engine::policy::release;
+use skiff_operations::Error;
 use skiff_records::variables;
 
 use super::application::{Loaded, members};
@@ -40,19 +41,20 @@ pub(super) async fn render(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
 /// Nothing for a user who may not read Secrets.
 async fn in_cluster(view: View<'_>, application: &Application) -> Fetched<Markup> {
     let project = view.api.project(&application.namespace, &application.name);
-    let stored = match project.variables().await {
-        Err(error) if error.is(Reason::Forbidden) => return Ok(html! {}),
-        read => read?,
+    let basis = match Box::pin(project.preview()).await {
+        Ok(basis) => basis,
+        Err(Error::Request(error)) if error.is(Reason::Forbidden) => return Ok(html! {}),
+        Err(Error::Request(error)) => return Err(error),
+        Err(error) => return Ok(html! { p.notice.warn { (error.to_string()) } }),
     };
-    let record = project.releases().await.unwrap_or_default();
     let key = variables::key(&project.namespace, &project.name);
     let mut table = Table::new(&["Variable", "Changed", "In effect", ""]);
-    for name in stored.values.keys() {
+    for (name, effect) in basis.effects() {
         let fields = [("project", &*project.name), ("variable", name)];
         table.row(name, [
             html! { code { (name) } },
-            html! { @if let Some(change) = stored.changes.get(name) { (when(&change.time)) } },
-            html! { @if stored.is_pending(name, &record) { "With the next release" } @else { "Yes" } },
+            html! { @if let Some(change) = basis.variables.changes.get(name) { (when(&change.time)) } },
+            html! { (effect.describe()) },
             html! { div.actions { (offer(view, Write::SetVariable, &key, &fields)) (offer(view, Write::UnsetVariable, &key, &fields)) } },
         ]);
     }

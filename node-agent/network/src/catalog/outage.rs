@@ -45,6 +45,13 @@ impl Outage {
         }
     }
 
+    /// Notes that the last pod has stopped. Its successor gets the whole time, however long that took.
+    pub fn stopped(&mut self, now: Instant) {
+        if self.has_served && self.serving_since.is_none() {
+            self.until = Some(now + Self::PATIENCE);
+        }
+    }
+
     /// Notes that a pod serves.
     pub fn regain(&mut self, now: Instant) {
         self.has_served = true;
@@ -92,6 +99,8 @@ mod tests {
                 outage.observe(awaited.as_ref(), parts[2] == "yes", at(parts[0].parse().unwrap()));
             }
             assert_eq!(outage.until(), expected.map(at), "{name}");
+            outage.stopped(at(200));
+            assert_eq!(outage.until(), expected.map(|_| at(215)), "{name}");
         }
     }
 }

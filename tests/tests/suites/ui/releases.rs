@@ -42,12 +42,12 @@ mod full {
         tab(&browser, "Variables");
         browser.click("Set variable");
         browser.sees("dialog[open]", "next release");
-        browser.evaluate("for (const [name, text] of [['variable', 'TOKEN'], ['value', 'hunter2']]) document.querySelector(`dialog input[type=text][name=${name}]`).value = text");
+        browser.evaluate("[['variable', 'TOKEN'], ['value', 'hunter2']].forEach(([name, text]) => document.querySelector(`dialog input[type=text][name=${name}]`).value = text)");
         browser.click("Show plan");
         browser.click("Confirm");
         browser.sees("dialog .result", "Done");
         browser.click("Close");
-        browser.sees("td", "With the next release");
+        browser.sees("td", "with the next release");
         inspect(&browser, "releases-variables");
         assert!(cluster.skiff("env ls -p store --values").ok().contains("hunter2"));
     }

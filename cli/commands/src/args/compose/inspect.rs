@@ -66,7 +66,7 @@ pub struct ComposeLogsArgs {
     /// Stream new lines as they are written
     #[arg(short, long)]
     pub follow: bool,
-    /// Number of most recent lines to show of each pod [default: all]
+    /// Number of most recent lines to show of each container [default: all]
     #[arg(long, value_name = "LINES", value_parser = docker::tail)]
     pub tail: Option<i64>,
     /// Only show lines newer than this, such as 5m, 1h or 2026-05-01T12:00:00Z, also those of replaced pods

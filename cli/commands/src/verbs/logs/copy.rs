@@ -1,6 +1,6 @@
 //! Copies logs to standard output, each with one request.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use skiff_api::Millis;
@@ -8,7 +8,7 @@ use skiff_client::{ByteStream, Request};
 use skiff_operations::objects::logs::gap;
 use tokio::time::timeout;
 
-use super::{ContainerLog, period, position, report_error};
+use super::{ContainerLog, period, position, report_error, tail};
 use crate::args::LogsArgs;
 use crate::client::connect::Cluster;
 use crate::output::error::CliError;
@@ -62,6 +62,9 @@ pub(super) async fn lines(
 ) -> Result<(), CliError> {
     let prefix = if args.prefix { source.prefix() } else { String::new() };
     let (period, mut lines, mut is_first) = (period(args), log.lines(), true);
+    // A node counts the last lines from the end of the log, and not from that of the period.
+    let count = args.until.and(tail(args)).and_then(|count| usize::try_from(count).ok());
+    let mut last = VecDeque::new();
     while let Some(line) = lines.next().await? {
         let mut shown = &*line;
         if period.is_bounded() {
@@ -79,7 +82,13 @@ pub(super) async fn lines(
                 shown = text;
             }
         }
-        print::line(&format!("{prefix}{}", String::from_utf8_lossy(shown)))?;
+        let shown = format!("{prefix}{}", String::from_utf8_lossy(shown));
+        if let Some(count) = count {
+            last.push_back(shown);
+            last.drain(..last.len().saturating_sub(count));
+        } else {
+            print::line(&shown)?;
+        }
     }
-    Ok(())
+    last.iter().try_for_each(|line| print::line(line))
 }

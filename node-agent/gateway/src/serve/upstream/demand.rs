@@ -110,7 +110,10 @@ impl Demand {
     }
 
     pub(super) fn set_leaving(&self, is_leaving: bool) {
-        self.leaving.send_if_modified(|known| std::mem::replace(known, is_leaving) != is_leaving);
+        let replace = |known: &mut bool| std::mem::replace(known, is_leaving) != is_leaving;
+        if self.leaving.send_if_modified(replace) && !is_leaving {
+            lock(&self.outage).stopped(Instant::now().into_std());
+        }
     }
 
     /// Completes when the streams should end. Many programs close their port at the stop signal, and then wait for their

@@ -176,12 +176,8 @@ fn cuts_of_the_primary_lose_no_confirmed_write_unless_it_bypasses_the_gate() {
     assert_eq!(ledger.pod_machine(), pod, "adding copies moves no service");
     wait::until("the machine with the other copy has the image too", RECOVERY_MAX, || {
         let has_image = |machine: &usize| {
-            ledger
-                .site
-                .machines
-                .shell(*machine, "docker images ledger-web")
-                .ok()
-                .contains("ledger-web")
+            let docker = ledger.site.machines.docker(*machine);
+            docker.invoke(&["images", "ledger-web"]).ok().contains("ledger-web")
         };
         let holders: Vec<_> = (0..3).filter(has_image).collect();
         (holders.len() == 2).then_some(()).ok_or(format!("{holders:?}"))
