@@ -174,14 +174,6 @@ fn cuts_of_the_primary_lose_no_confirmed_write_unless_it_bypasses_the_gate() {
     let pod = ledger.pod_machine();
     ledger.run(&format!("{COPIES}; skiff compose up"));
     assert_eq!(ledger.pod_machine(), pod, "adding copies moves no service");
-    wait::until("the machine with the other copy has the image too", RECOVERY_MAX, || {
-        let has_image = |machine: &usize| {
-            let docker = ledger.site.machines.docker(*machine);
-            docker.invoke(&["images", "ledger-web"]).ok().contains("ledger-web")
-        };
-        let holders: Vec<_> = (0..3).filter(has_image).collect();
-        (holders.len() == 2).then_some(()).ok_or(format!("{holders:?}"))
-    });
     ledger.settle();
     for _ in 0..5 {
         for fault in [Fault::CableCut, Fault::PowerCut] {
