@@ -15,7 +15,8 @@ fn a_reader_without_logs_finds_no_password() {
     <<: *base
     environment: {DB_PASSWORD: planted-1, PLAIN: "${GIVEN}"}
     secrets: [key]
-    command: [sh, -c, 'sleep 12; echo $$DB_PASSWORD $$PLAIN; cat /run/secrets/key; exit 1', --password, planted-3]
+    volumes: [state:/state]
+    command: [sh, -c, 'until [ -e /state/crash ]; do sleep 1; done; echo $$DB_PASSWORD $$PLAIN; cat /run/secrets/key; exit 1', --password, planted-3]
   sick:
     <<: *base
     environment: {API_TOKEN: planted-4}
@@ -26,11 +27,12 @@ fn a_reader_without_logs_finds_no_password() {
     environment: {TOKEN: planted-6}
     labels: {login: "ann:${KEY}"}
     pre_start: [{command: [sh, -c, "echo $$TOKEN; exit ${CODE:-0}"]}]
-secrets: {key: {environment: KEY}}"#;
+secrets: {key: {environment: KEY}}
+volumes: {state: }"#;
     let developer = with_nodes(1, &[BASE, services].concat());
     let script = r#"export GIVEN=planted-2 KEY=planted-7; skiff compose up
         fails planted-6 env CODE=1 skiff compose up migrated; says planted-6 skiff releases 2
-        inside sick 'touch /sick'
+        inside sick 'touch /sick'; inside crashing 'touch /state/crash'
         skiff compose run -e ONCE=planted-8 migrated sh -c 'echo $ONCE $1; sleep 200' --password planted-9 >~/run 2>&1 &
         trap 'kill %1' EXIT
         soon says 'planted-8 planted-9' cat ~/run

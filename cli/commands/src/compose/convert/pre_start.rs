@@ -81,8 +81,12 @@ fn pod(
     let inherited = Value::from(meta.clone());
     let inherited = json!({"metadata": inherited});
     let options = serde_json::from_str(json::annotation(&inherited, ANNOTATION));
-    let mut options =
-        Options { own_names: Vec::new(), image_health: None, ..options.unwrap_or_default() };
+    let mut options = Options {
+        own_names: Vec::new(),
+        image_health: None,
+        stops_promptly: false,
+        ..options.unwrap_or_default()
+    };
     spec.set("restartPolicy", "Never");
     let registry = step.peek("image").and_then(Value::as_str).map(ImageName::parse);
     let login = registry.and_then(|image| context.target.pull_secrets.get(image.registry()));
