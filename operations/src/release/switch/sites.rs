@@ -13,6 +13,10 @@ use crate::release::target::{Role, Service};
 use crate::release::view::{Route, service_of};
 use crate::release::{Stored, find};
 
+/// The pauses between the removal of a route and that of its pods, a second in all. Gateways acknowledge only endpoints, and
+/// one that is busy may see the pods stop before it sees their route go.
+const ROUTE_PAUSES: usize = 4;
+
 /// A running site.
 pub(super) struct Site {
     pub(super) ingress: Key,
@@ -109,17 +113,22 @@ impl Switch {
         facts: &Facts,
     ) -> Vec<Action> {
         let is_retired = |site: &Site| site.successor.as_deref().is_some_and(&is_due);
-        let mut objects: Vec<_> = self
+        let (routes, rest): (Vec<_>, Vec<_>) = self
             .live
             .iter()
             .filter(|(key, object)| {
                 let site = service_of(object).and_then(|name| self.sites.get(&name));
                 self.target.leaving.contains(key) && site.is_some_and(is_retired)
             })
-            .collect();
-        objects.sort_by_key(|(key, _)| key.kind != Kind::Ingress);
-        let actions =
-            if objects.is_empty() { Vec::new() } else { vec![self.delete(objects, facts.now)] };
+            .partition(|(key, _)| key.kind == Kind::Ingress);
+        let mut actions = Vec::new();
+        if !routes.is_empty() {
+            actions.push(self.delete(routes, facts.now));
+            actions.extend((0..ROUTE_PAUSES).map(|_| Action::Pause));
+        }
+        if !rest.is_empty() {
+            actions.push(self.delete(rest, facts.now));
+        }
         self.sites.retain(|_, site| !is_retired(site));
         actions
     }
