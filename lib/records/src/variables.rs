@@ -51,7 +51,8 @@ pub fn expand(
     parts: &[Part],
     values: &BTreeMap<String, String>,
 ) -> Option<(String, Vec<Part>)> {
-    expand_start(&mut text, parts, values).filter(|_| text.is_empty())
+    let expanded = expand_start(&mut text, parts, values)?;
+    text.is_empty().then_some(expanded)
 }
 
 fn expand_start(

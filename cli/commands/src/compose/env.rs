@@ -55,15 +55,19 @@ async fn find(cluster: &Cluster, named: Option<&str>) -> Result<Project, CliErro
     let has = |name: &str| here.join(name).is_file();
     let is_deployable = has("Dockerfile")
         && !here.ancestors().any(|dir| project::NAMES.iter().any(|name| dir.join(name).is_file()));
-    match deploy::default_name(&here).filter(|_| is_deployable && named.is_none()) {
-        Some(name) => Ok(marks::project(cluster, &ProjectName::new(&name, &name))),
-        None => releases::find(cluster, named).await,
+    if is_deployable
+        && named.is_none()
+        && let Some(name) = deploy::default_name(&here)
+    {
+        return Ok(marks::project(cluster, &ProjectName::new(&name, &name)));
     }
+    releases::find(cluster, named).await
 }
 
 /// The variables of `set`: `NAME=VALUE`, one `NAME` whose value is on standard input, or an env file there.
 fn given(words: &[String]) -> Result<Variables, CliError> {
-    let (input, read_path) = (SourceFile::at("-".into()), files::on_disk(Path::new("")));
+    let input = SourceFile::at("-".into());
+    let read_path = files::on_disk(Path::new(""));
     let mut variables = Variables::new();
     if io::stdin().is_terminal() && words.iter().all(|word| !word.contains('=')) {
         print::note("Reading standard input; end it with Ctrl-D.");
@@ -126,7 +130,7 @@ async fn list(
     let basis = Box::pin(project.preview()).await?;
     let stored = &basis.variables;
     let changed = |name: &str| stored.changes.get(name).map_or("", |change| &change.time);
-    let value = |name: &str| stored.values.get(name).filter(|_| with_values);
+    let value = |name: &str| if with_values { stored.values.get(name) } else { None };
     if let Some(format) = output {
         let item = |(name, effect)| json!({"name": name, "value": value(name), "changed": changed(name), "effect": effect});
         let items: Vec<_> = basis.effects().into_iter().map(item).collect();

@@ -266,7 +266,7 @@ impl Request<'_> {
         source: &Source,
     ) -> Result<Prepared<'a>, CliError> {
         let project = &(self.project)(basis)?;
-        let (args, existing) = (self.args, &basis.live);
+        let args = self.args;
         if !args.release.force {
             basis.check_source(source).map_err(skiff_operations::Error::from)?;
         }
@@ -299,7 +299,7 @@ impl Request<'_> {
             Box::pin(former::check(cluster, &project.id, &conversion, &known)).await?;
         }
         directories::name_new(&conversion, &known);
-        let adapted = anonymous::prepare(cluster, &mut conversion, existing, args.start_empty);
+        let adapted = anonymous::prepare(cluster, &mut conversion, &basis.live, args.start_empty);
         let keeping = Box::pin(adapted).await?;
         versions::apply(&mut conversion);
         conversion.shared.extend(logins);
@@ -307,14 +307,14 @@ impl Request<'_> {
         let images = images.finish();
         let mut target = target::of(project, &conversion, &known, args);
         target.left_data.extend(anonymous::disposable_claims(&conversion, basis));
-        target.leaving = replace::orphans(project, &target, existing, args.remove_orphans);
+        target.leaving = replace::orphans(project, &target, &basis.live, args.remove_orphans);
         target.leaving.extend(pulled);
         access::complete(basis, &mut target);
         target.built = images.names();
         if known.clone.is_some() && !args.release.force {
             clone::check(&cluster.namespace, &target)?;
         }
-        replace::check_others(cluster, project, &target, existing).await?;
+        replace::check_others(cluster, project, &target, &basis.live).await?;
         Ok(Prepared {
             project: project.clone(),
             claims: claims::changes(cluster, &conversion).await?,

@@ -232,13 +232,11 @@ fn period(args: &LogsArgs) -> Period {
 
 /// Narrows a request to the part of a log that the arguments select.
 fn narrowed(args: &LogsArgs, request: Request) -> Request {
+    let tail_lines = if args.until.is_some() { None } else { tail(args) };
     let request = since(request, args.since, Duration::ZERO)
         .query_opt("follow", args.follow.then_some("true"))
         .query_opt("previous", args.previous.then_some("true"))
-        .query_opt(
-            "tailLines",
-            tail(args).filter(|_| args.until.is_none()).map(|lines| lines.to_string()),
-        );
+        .query_opt("tailLines", tail_lines.map(|lines| lines.to_string()));
     if period(args).is_bounded() {
         return with_times(request);
     }

@@ -133,7 +133,8 @@ impl Merged {
                 logs::ended_runs(&api.client, &key.namespace, subject, period).await
             }
         };
-        let lists: Vec<_> = workloads.iter().filter(|_| period.is_bounded()).map(list).collect();
+        let lists =
+            if period.is_bounded() { workloads.iter().map(list).collect() } else { Vec::new() };
         let mut runs = Vec::new();
         for found in join_all(lists).await {
             let found = found?;

@@ -34,7 +34,9 @@ pub(super) async fn print_each(
         }
         return Ok(());
     }
-    let (mut slow_nodes, mut postponed, mut outcome) = (BTreeSet::new(), Vec::new(), Ok(()));
+    let mut slow_nodes = BTreeSet::new();
+    let mut postponed = Vec::new();
+    let mut outcome = Ok(());
     for (source, request) in &logs {
         if !slow_nodes.contains(&source.node)
             && let Ok(opened) = timeout(PATIENCE, cluster.client.stream(request.clone())).await
@@ -61,7 +63,9 @@ pub(super) async fn lines(
     source: &ContainerLog,
 ) -> Result<(), CliError> {
     let prefix = if args.prefix { source.prefix() } else { String::new() };
-    let (period, mut lines, mut is_first) = (period(args), log.lines(), true);
+    let period = period(args);
+    let mut lines = log.lines();
+    let mut is_first = true;
     // A node counts the last lines from the end of the log, and not from that of the period.
     let count = args.until.and(tail(args)).and_then(|count| usize::try_from(count).ok());
     let mut last = VecDeque::new();

@@ -22,7 +22,7 @@ const HOLD_MAX: Duration = Duration::from_secs(60);
 /// How often a held request tries again if nothing changes. A restarted program opens its port without notice.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a stopping pod has to end its streams itself, while requests wait for its successor.
-const FAREWELL: Duration = Duration::from_secs(1);
+const STREAM_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The window over which the reported rates are averaged.
 const WINDOW: Duration = Duration::from_secs(11);
 
@@ -119,10 +119,11 @@ impl Demand {
     /// Completes when the streams should end. Many programs close their port at the stop signal, and then wait for their
     /// connections, so one stream would keep the site down for the whole grace period.
     pub(super) fn end_of_streams(&self) -> impl Future<Output = ()> + use<> {
-        let (mut leaving, ready) = (self.leaving.subscribe(), self.ready.subscribe());
+        let mut leaving = self.leaving.subscribe();
+        let ready = self.ready.subscribe();
         async move {
             while leaving.wait_for(|is_leaving| *is_leaving).await.is_ok() {
-                sleep(FAREWELL).await;
+                sleep(STREAM_GRACE_PERIOD).await;
                 if !*ready.borrow() {
                     return;
                 }
