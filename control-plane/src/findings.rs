@@ -1,5 +1,5 @@
 //! The diagnosis on the server: gathers observations, serves `skiff status` and `skiff why`, and delivers alerts.
-//! `skiff_diagnosis` makes the decisions. Without an alert target, nothing here runs between requests.
+//! `skiff_diagnosis` makes the decisions. Without an alert target or a slow request, nothing here runs between requests.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use crate::api::{denials::Denials, ingress::IngressCheck};
 use crate::cluster::Cluster;
 use crate::leader::LiveReports;
 
+pub(crate) mod activity;
 pub(crate) mod alerts;
 mod applications;
 mod certificate;
@@ -29,6 +30,7 @@ pub(crate) struct Scanner {
     cluster: Cluster,
     reports: LiveReports,
     pub(crate) denials: Arc<Denials>,
+    activity: activity::Rounds,
     ingress_check: Option<IngressCheck>,
     data_dir: Arc<PathBuf>,
     /// Held while a request is served, so that `skiff status` occupies at most one core.
@@ -48,6 +50,7 @@ impl Scanner {
             cluster: cluster.clone(),
             reports: reports.clone(),
             denials: Arc::default(),
+            activity: activity::Rounds::default(),
             ingress_check,
             data_dir: Arc::new(data_dir.to_owned()),
             turn: Arc::default(),

@@ -218,6 +218,11 @@ fn supervised(
     hub: &skiff_store::watch::WatchHub,
     stop: &CancellationToken,
 ) -> Vec<JoinHandle<()>> {
+    let activity = {
+        let scanner = scanner.clone();
+        let stop = stop.clone();
+        move || crate::findings::activity::run(scanner.clone(), stop.clone())
+    };
     let alerts = {
         let hub = hub.clone();
         let stop = stop.clone();
@@ -233,6 +238,7 @@ fn supervised(
         move || cluster::run(cluster.clone(), stop.clone())
     };
     vec![
+        tokio::spawn(panics.supervise("activity", stop, activity)),
         tokio::spawn(panics.supervise("alerts", stop, alerts)),
         tokio::spawn(panics.supervise("backups", stop, backups)),
         tokio::spawn(panics.supervise("membership", stop, membership)),

@@ -252,6 +252,11 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
+    /// A running container's network namespace.
+    fn network_namespace(&self, _id: &ContainerId) -> Option<std::fs::File> {
+        None
+    }
+
     /// How often a running container has reached its limits. Does blocking file I/O.
     fn limit_counters(&self, _id: &ContainerId) -> Option<LimitCounters> {
         None

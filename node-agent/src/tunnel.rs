@@ -2,6 +2,7 @@
 //! agent therefore listens on no port and works behind NAT and firewalls. Heartbeats use this connection too, timed by
 //! the monotonic clock.
 
+mod activity;
 mod addresses;
 mod admission;
 mod backup;

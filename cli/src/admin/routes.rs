@@ -4,6 +4,7 @@ use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
 use skiff_api::gateway::host_names::{Owners, names};
 use skiff_api::json::{items, texts};
+use skiff_api::observation::RouteRequests;
 use skiff_api::{Kind, Reason, WireType, protocol};
 use skiff_client::{ClientError, Event, ListOptions, Request};
 use skiff_commands::admin::gateway::{hosts, status};
@@ -11,6 +12,7 @@ use skiff_commands::client::connect::Cluster;
 use skiff_commands::output::error::CliError;
 use skiff_commands::output::print;
 use skiff_commands::output::table::Table;
+use skiff_diagnosis::applications::{Applications, response_time};
 use skiff_gateway::route::{self, Canary, IngressRef, PathKind, Route};
 use skiff_network::Catalog;
 
@@ -81,11 +83,16 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     let is_shown =
         |ingress: &IngressRef| !cluster.namespace_named || *ingress.namespace == *cluster.namespace;
     let (table, notes) = route::build(ingresses, classes);
+    let only = cluster.namespace_named.then_some(&cluster.namespace);
+    let request = Request::get(protocol::APPLICATIONS).query_opt("namespace", only);
+    // Only a leader has them, and the routes are of use without one.
+    let applications = cluster.client.json::<Applications>(request).await.unwrap_or_default();
+    let requests: Vec<_> = applications.items.into_iter().flat_map(|of| of.requests).collect();
     let mut routes: Vec<_> = table
         .routes
         .iter()
         .filter(|route| is_shown(&route.ingress))
-        .map(|route| shown(route, &inputs.catalog))
+        .map(|route| shown(route, &inputs.catalog, &requests))
         .collect();
     if !routes.is_empty() && status::is_absent(cluster).await {
         print::warning(status::ABSENT);
@@ -118,7 +125,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     Ok(())
 }
 
-fn shown(route: &Route, catalog: &Catalog) -> Value {
+fn shown(route: &Route, catalog: &Catalog, requests: &[RouteRequests]) -> Value {
+    let latest = requests.iter().find(|of| {
+        (&*of.namespace, &*of.ingress) == (&*route.ingress.namespace, &*route.ingress.name)
+            && route.backend.as_ref().is_ok_and(|backend| *backend.service.name == of.service)
+    });
     let (service, endpoints, why) = match &route.backend {
         Err(why) => (String::new(), 0, Some(why.to_string())),
         Ok(backend) => match skiff_gateway::resolve(catalog, backend) {
@@ -140,6 +151,8 @@ fn shown(route: &Route, catalog: &Catalog) -> Value {
         "service": service,
         "endpoints": endpoints,
         "trouble": why,
+        "medianMillis": latest.map(|of| of.median_millis),
+        "slowestMillis": latest.map(|of| of.slowest_millis),
         "canary": canary.map(format_canary),
         "canaryStatus": canary.and_then(|canary| {
             let status = canary.auto.as_ref()?.status.as_ref()?;
@@ -161,15 +174,30 @@ fn format_canary(canary: &Canary) -> String {
 }
 
 fn text(routes: &[Value]) -> String {
-    // Each heading is the name of a field in the JSON output.
-    let headings =
-        ["HOST", "PATH", "MATCH", "SERVICE", "ENDPOINTS", "CANARY", "INGRESS", "TROUBLE"];
+    // Each heading begins the name of a field in the JSON output.
+    let headings = [
+        "HOST",
+        "PATH",
+        "MATCH",
+        "SERVICE",
+        "ENDPOINTS",
+        "CANARY",
+        "INGRESS",
+        "MEDIAN",
+        "SLOWEST",
+        "TROUBLE",
+    ];
     let mut table = Table::new(&headings);
     for route in routes {
-        let word = |heading: &str| match route.get(heading.to_lowercase()) {
-            Some(Value::String(text)) if !text.is_empty() => text.clone(),
-            Some(Value::Number(number)) => number.to_string(),
-            _ => "<none>".to_owned(),
+        let word = |heading: &str| {
+            let field = heading.to_lowercase();
+            let millis = route.get(format!("{field}Millis")).and_then(Value::as_u64);
+            match (route.get(field), millis) {
+                (_, Some(millis)) => response_time(millis).replace(' ', ""),
+                (Some(Value::String(text)), _) if !text.is_empty() => text.clone(),
+                (Some(Value::Number(number)), _) => number.to_string(),
+                _ => "<none>".to_owned(),
+            }
         };
         table.row(headings.map(word).to_vec());
     }
@@ -190,13 +218,16 @@ mod tests {
         let ingress = serde_json::from_value(ingress).unwrap();
         let (table, notes) = route::build(&[ingress], &[]);
         assert!(notes.is_empty());
+        let requests = json!([{"namespace": "shop", "ingress": "front", "service": "cart",
+            "medianMillis": 12, "slowestMillis": 4020}]);
+        let requests: Vec<_> = serde_json::from_value(requests).unwrap();
         let routes: Vec<_> =
-            table.routes.iter().map(|route| shown(route, &Catalog::default())).collect();
+            table.routes.iter().map(|route| shown(route, &Catalog::default(), &requests)).collect();
         assert_data_eq!(
             text(&routes),
             str![[r#"
-HOST           PATH    MATCH    SERVICE        ENDPOINTS   CANARY   INGRESS      TROUBLE
-shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   the service does not exist
+HOST           PATH    MATCH    SERVICE        ENDPOINTS   CANARY   INGRESS      MEDIAN   SLOWEST   TROUBLE
+shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   12ms     4.0s      the service does not exist
 
 "#]]
         );
@@ -228,7 +259,7 @@ shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front  
                     "pathType": "Prefix",
                     "backend": {"service": {"name": "cart", "port": {"number": 80}}}}]}}]}});
             let (table, _) = route::build(&[serde_json::from_value(ingress).unwrap()], &[]);
-            let found = shown(&table.routes[0], &Catalog::default());
+            let found = shown(&table.routes[0], &Catalog::default(), &[]);
             assert_eq!(found["canary"], expected);
         }
     }

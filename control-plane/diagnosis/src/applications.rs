@@ -11,6 +11,7 @@ use serde_json::Value;
 use skiff_api::finding::{Count, Reference};
 use skiff_api::gateway::Known;
 use skiff_api::json::{at, text};
+use skiff_api::observation::RouteRequests;
 use skiff_api::{Key, Kind, Labels, Object};
 use skiff_engine::Viewer;
 use skiff_engine::object::owners::{self, WORKLOADS};
@@ -21,6 +22,7 @@ use skiff_objects::{AnyObject as _, HorizontalPodAutoscaler, Parse as _, Pod, Se
 pub use self::urls::{Route, routes};
 pub use crate::environment::template_of;
 use crate::rules::advice::HELM_RELEASE;
+pub use crate::text::{latest_requests, response_time};
 
 /// The [`Application::origin`] of a project.
 pub const COMPOSE: &str = "Compose";
@@ -63,6 +65,20 @@ pub struct Application {
     pub pods: Count,
     /// Its requests, if a gateway has counted any.
     pub traffic: Option<Traffic>,
+    /// The latest requests of its routes.
+    pub requests: Vec<RouteRequests>,
+}
+
+impl Application {
+    /// Takes the requests of its own Ingresses.
+    pub fn add_requests(&mut self, all: &[RouteRequests]) {
+        let is_own = |route: &&RouteRequests| {
+            let key = Key::new(Kind::Ingress, &route.namespace, &route.ingress);
+            route.namespace == self.namespace && self.members.contains(&(&key).into())
+        };
+        let own = all.iter().filter(is_own).cloned();
+        self.requests = own.map(|route| RouteRequests { troubles: Vec::new(), ..route }).collect();
+    }
 }
 
 /// The requests at the gateways within [`TRAFFIC_WINDOW`].

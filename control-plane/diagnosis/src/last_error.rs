@@ -8,11 +8,13 @@ use serde_json::{Map, Value};
 use crate::text::one_line;
 
 /// The longest quotation, in characters.
-const QUOTED_MAX: usize = 400;
+const QUOTED_MAX: usize = 300;
 /// How many other lines may stand between two errors that belong together.
 const GAP_MAX: usize = 3;
 /// How many words at the start of a line may be its level.
 const LEVEL_WORDS: usize = 10;
+/// How many may be its time.
+const TIME_WORDS: usize = 5;
 /// How many lines after an error may continue its message.
 const CONTINUED_MAX: usize = 3;
 
@@ -27,7 +29,8 @@ const ERROR_PHRASES: &str = "error|fail|fatal|cannot|can't|could not|couldn't|un
 const AFTERMATH: &str = "failed to boot|exited with code|exit status|shutting down|is shut down|aborting|npm err|\
     command failed|worker exiting|still could not bind|process exited|startup failure|node.js v|\
     during handling of the above|the direct cause of the following|traceback (most recent|stack trace:|\
-    exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}|background on this error";
+    exception in worker process|common frames omitted|unhandled 'error' event|error event on|{main}|background on this error|\
+    rust_backtrace=|stack backtrace:";
 /// The fields of a JSON record that give its level, and those that say nothing about an error.
 const LEVEL_FIELDS: [&str; 6] =
     ["level_name", "level", "severity", "levelname", "lvl", "log.level"];
@@ -39,6 +42,8 @@ const ROUTINE_FIELDS: &str =
 enum Weight {
     /// An ordinary line.
     Quiet,
+    /// It has the level of a warning, but not the words of an error.
+    Notice,
     Warning,
     /// It has no level, but the words of an error.
     Worded,
@@ -86,7 +91,7 @@ fn plain(line: &str) -> String {
     first.into_iter().chain(rest).collect()
 }
 
-/// Whether a line begins with a class such as `KeyError:`, or as Go's panics and Ruby's exceptions do.
+/// Whether a line begins with a class such as `KeyError:`, or as the panics of Go and Rust and Ruby's exceptions do.
 fn is_exception(line: &str) -> bool {
     let rest = line.trim_start().strip_prefix("Caused by: ");
     let rest = rest.or(line.trim_start().strip_prefix("[cause]: "));
@@ -95,6 +100,7 @@ fn is_exception(line: &str) -> bool {
     let starts = ["panic: ", "fatal error: ", "Exception in thread "];
     rest.is_some()
         || is_class
+        || (line.starts_with("thread '") && line.contains(" panicked at "))
         || starts.iter().any(|start| line.starts_with(start))
         || (line.contains(":in ") && line.ends_with(')') && !line.starts_with(char::is_whitespace))
 }
@@ -109,7 +115,13 @@ fn is_frame(line: &str, next: Option<&String>) -> bool {
         || next.is_some_and(|next| next.starts_with('\t') && next.contains(".go:"));
     let is_of_php = line.starts_with('#') && line.contains(".php(");
     let is_of_ruby = line.contains(":in ") && text.ends_with('\'');
-    !text.contains(char::is_alphanumeric) || is_indented || is_of_go || is_of_php || is_of_ruby
+    let is_native = text.split_once(": ").is_some_and(|(number, rest)| {
+        number.len() < 4
+            && number.parse::<u16>().is_ok()
+            && (rest.starts_with("0x") || line.starts_with(' '))
+    });
+    let is_of_runtime = is_of_go || is_of_php || is_of_ruby || is_native;
+    !text.contains(char::is_alphanumeric) || is_indented || is_of_runtime
 }
 
 fn from_text(line: &str) -> Message {
@@ -123,7 +135,26 @@ fn from_text(line: &str) -> Message {
 
 /// Whether a line belongs to an access log, which has whatever words a visitor has sent.
 fn is_request(line: &str) -> bool {
-    line.contains(" HTTP/") && line.contains("\" ") && !line.contains("request: ")
+    let has_request = [" HTTP/", " \"GET /", " \"POST /"].iter().any(|part| line.contains(part));
+    has_request && line.contains("\" ") && !line.contains("request: ")
+}
+
+/// A message as it is shown: without the time at its start, and the process's number after that.
+fn quoted(message: &Message) -> String {
+    let is_time = |word: &&str| {
+        let is_clock =
+            |part: &[u8]| matches!(part, [b'0'..=b'9', b':', _, _, b':', b'0'..=b'5', _]);
+        word.as_bytes().windows(7).any(is_clock)
+    };
+    let words: Vec<_> = message.text.split(' ').collect();
+    let start = words.iter().take(TIME_WORDS).position(is_time).filter(|at| {
+        let is_date = |word: &&str| word.contains(char::is_numeric) || word.len() <= 3;
+        words.iter().take(*at).all(is_date)
+    });
+    let is_rest =
+        |word: &&str| start.is_some() && (*word == "UTC" || !word.contains(char::is_alphabetic));
+    let kept = words.iter().copied().skip(start.map_or(0, |at| at + 1)).skip_while(is_rest);
+    one_line(&kept.collect::<Vec<_>>().join(" "), QUOTED_MAX)
 }
 
 fn weigh(line: &str) -> Weight {
@@ -140,7 +171,7 @@ fn weigh(line: &str) -> Weight {
         }
         // PostgreSQL's level for routine messages, and for the details of a bad setting.
         None if line.contains(" LOG:  ") && has_phrase(line, ERROR_PHRASES) => Weight::Warning,
-        Some(Weight::Warning) if !has_phrase(line, ERROR_PHRASES) => Weight::Quiet,
+        Some(Weight::Warning) if !has_phrase(line, ERROR_PHRASES) => Weight::Notice,
         Some(weight) => weight,
         None if has_phrase(line, ERROR_PHRASES) => Weight::Worded,
         None => Weight::Quiet,
@@ -183,6 +214,13 @@ fn from_json(line: &str) -> Option<Message> {
     Some(Message { text, weight })
 }
 
+/// Whether an exception's message is in the next line, as that of a panic in Rust is.
+fn is_announcement(message: &Message) -> bool {
+    message.weight == Weight::Exception
+        && message.text.ends_with(':')
+        && !message.text.contains(" | ")
+}
+
 /// What repeats in a message whose times and counters change.
 fn shape(message: &Message) -> String {
     let words = message.text.split(|character: char| !character.is_alphanumeric());
@@ -197,7 +235,7 @@ impl Messages {
         let mut lines = log.lines().map(plain).peekable();
         while let Some(line) = lines.next() {
             let is_indented = line.starts_with(char::is_whitespace) && !is_exception(&line);
-            let is_aftermath = has_phrase(&line, AFTERMATH) && line.len() < QUOTED_MAX / 3;
+            let is_aftermath = has_phrase(&line, AFTERMATH) && line.len() < QUOTED_MAX / 2;
             let ends_traceback = is_in_traceback && !is_indented && !line.is_empty();
             is_in_traceback = line.starts_with("  File \"") || (is_in_traceback && !ends_traceback);
             if is_frame(&line, lines.peek()) || is_aftermath || (is_indented && continuable == 0) {
@@ -214,8 +252,10 @@ impl Messages {
                 || is_request(&line);
             let rest = match line.find("DETAIL: ") {
                 Some(start) => line.get(start..),
-                None => (is_indented || (message.weight <= Weight::Worded && !is_stamped))
-                    .then_some(line.trim()),
+                None => (is_indented
+                    || (message.weight <= Weight::Worded && !is_stamped)
+                    || all.last().is_some_and(is_announcement))
+                .then_some(line.trim()),
             };
             if let Some((last, rest)) = all.last_mut().zip(rest)
                 && continuable > 0
@@ -240,12 +280,20 @@ impl Messages {
         self
     }
 
-    /// Keeps only what repeats up to the end. A program that lives on has got past any other error.
+    /// Keeps only what repeats up to the end, at its own pace. A program that lives on has got past any other error.
     pub(crate) fn persistent(mut self) -> Self {
+        // Health checks go on after the last visitor.
+        self.0.retain(|message| !is_request(&message.text));
         let shapes: Vec<_> = self.0.iter().map(shape).collect();
-        let latest: Vec<_> = shapes.iter().rev().take(GAP_MAX + 1).collect();
         for (message, own) in self.0.iter_mut().zip(&shapes) {
-            if !latest.contains(&own) || shapes.iter().filter(|other| *other == own).count() < 2 {
+            let ages = shapes.iter().rev().enumerate().filter(|(_, other)| *other == own);
+            let ages: Vec<_> = ages.map(|(age, _)| age).collect();
+            let lasts = match ages[..] {
+                [newest, _] => newest <= GAP_MAX,
+                [newest, .., oldest] => newest <= GAP_MAX.max(3 * (oldest - newest) / ages.len()),
+                [] | [_] => false,
+            };
+            if !lasts {
                 message.weight = Weight::Quiet;
             }
         }
@@ -285,17 +333,24 @@ impl Messages {
         let is_other = |message: &&Message| !std::ptr::eq(*message, main);
         let newest = errors.first().copied().filter(is_other);
         let second = newest.or(errors.last().copied().filter(is_other));
-        [main]
-            .into_iter()
-            .chain(second)
-            .map(|message| one_line(&message.text, QUOTED_MAX))
-            .collect()
+        [main].into_iter().chain(second).map(quoted).collect()
     }
 
     /// The last message that is not a request.
     pub(crate) fn last(&self) -> Option<String> {
         let last = self.0.iter().rfind(|message| !is_request(&message.text))?;
-        Some(one_line(&last.text, QUOTED_MAX))
+        Some(quoted(last))
+    }
+
+    /// The last message with the level of a warning, whatever its words.
+    pub(crate) fn last_warning(&self) -> Option<String> {
+        self.0.iter().rfind(|message| message.weight >= Weight::Notice).map(quoted)
+    }
+
+    /// Whether it has the last error of another output.
+    pub(crate) fn has_last_error_of(&self, other: &Self) -> bool {
+        let wanted = other.last_errors().first().copied().map(shape);
+        self.0.iter().any(|message| Some(shape(message)) == wanted)
     }
 }
 

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use skiff_api::gateway::Known;
-use skiff_api::observation::{ContainerFacts, IngressReview, NodeHealth, PortTest, RouteFailures};
+use skiff_api::observation::{
+    Activity, ContainerFacts, IngressReview, NodeHealth, PortTest, RouteFailures, RouteRequests,
+    Span,
+};
 use skiff_api::{Key, Millis, Object};
 use skiff_engine::Viewer;
 use skiff_engine::controllers::Panicked;
@@ -42,6 +45,10 @@ pub struct Observations {
     pub gateways: Vec<Known>,
     /// The failed requests at each of them.
     pub route_failures: Vec<(String, RouteFailures)>,
+    /// The latest requests of the routes, at all of them.
+    pub route_requests: Vec<RouteRequests>,
+    /// How pods have spent their time while requests were slow, by their UID.
+    pub activity: BTreeMap<String, Vec<Activity>>,
     /// The version of an upgrade that has been neither confirmed nor rolled back.
     #[serde(skip)]
     pub unconfirmed_upgrade: Option<String>,
@@ -112,8 +119,10 @@ pub enum Run {
     Newest,
     /// The end of the run before.
     Previous,
-    /// The last minute, of a container that seems to work.
-    LastMinute,
+    /// The end of a container that seems to work, from this time at most.
+    Since(Millis),
+    /// What it has printed in this time.
+    During(Span),
 }
 
 /// How a port is tested.
@@ -164,6 +173,13 @@ impl Inquiry {
             Self::Node(name) => format!("node {name}"),
             Self::Image(node, image) => format!("image {node} {image}"),
             Self::Server(name) => format!("server {name}"),
+            Self::Log(pod, container, Run::Since(_)) => {
+                format!("log {} {container} Recent", run(pod))
+            }
+            // A gateway's reports of one time differ by a millisecond.
+            Self::Log(pod, container, Run::During(Span { from, until })) => {
+                format!("log {} {container} {} {}", run(pod), from / 100, until / 100)
+            }
             Self::Log(pod, container, which) => format!("log {} {container} {which:?}", run(pod)),
             Self::Container(pod, container) => format!("container {} {container}", run(pod)),
             Self::Port(pod, port, _) => format!("port {} {port}", run(pod)),

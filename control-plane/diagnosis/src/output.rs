@@ -103,6 +103,14 @@ impl Output {
         self.messages.last()
     }
 
+    pub(crate) fn last_warning(&self) -> Option<String> {
+        self.messages.last_warning()
+    }
+
+    pub(crate) fn has_last_error_of(&self, other: &Self) -> bool {
+        self.messages.has_last_error_of(&other.messages)
+    }
+
     /// The quoted line that has a complaint.
     pub(crate) fn about(&self, complaint: Complaint) -> Option<&str> {
         self.quote.iter().map(String::as_str).find(|line| {
@@ -184,6 +192,8 @@ mod tests {
         for (log, expected) in [
             ("1 refused\n2 refused\n", true),
             ("refused\nok\n", false),
+            (&format!("{}{}", "refused\nok\nok\nok\n".repeat(4), "ok\n".repeat(3)), true),
+            (&format!("refused\nrefused\n{}", "\"GET /up HTTP/1.1\" 200\n".repeat(9)), true),
             ("refused\nrefused\nok\nok\nok\nok\n", false),
         ] {
             let output = Output::read(log).persistent();

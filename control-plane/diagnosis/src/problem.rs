@@ -36,6 +36,18 @@ pub struct Problem {
     /// The program's last error and perhaps a related one, or else its last line.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub quote: Vec<String>,
+    /// The errors of other services at the same time, each as `SERVICE | ERROR`, the farthest from the visitor first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub related: Vec<String>,
+    /// The Compose service that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// The release that has started that service's container, if a rollback can take it back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<String>,
+    /// The failing container's limits, and the free space of its volumes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<String>,
     /// What may lie behind it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub guess: Option<Box<Self>>,
@@ -54,7 +66,7 @@ pub struct Problem {
     pub log: Vec<String>,
     /// The last change by a client to the object, or to what it refers to.
     pub last_change: Option<EditView>,
-    /// The smallest fix, as advice.
+    /// The smallest fix, as advice. It is empty if only the program's error says what to do.
     pub fix: String,
     /// The object that the advice changes, until its place has been added to `fix`.
     #[serde(skip)]
@@ -125,6 +137,10 @@ impl Problem {
             severity: Severity::Warning,
             grade: Grade::Observed,
             quote: Vec::new(),
+            related: Vec::new(),
+            service: None,
+            release: None,
+            limits: None,
             guess: None,
             summary,
             chain: Vec::new(),
@@ -153,14 +169,16 @@ impl Problem {
     #[must_use]
     pub fn lead(&self) -> Vec<(&'static str, &str)> {
         let mut quote = self.quote.iter().map(String::as_str);
+        let related = self.related.iter().map(|line| ("Log", line.as_str()));
         let mut lines = Vec::new();
-        if self.grade == Grade::Quoted {
+        if self.grade == Grade::Quoted && self.service.is_none() {
             lines.extend(quote.next().map(|line| ("", line)));
-            lines.extend(quote.map(|line| ("And", line)));
-            lines.push(("Symptom", &self.summary));
+            lines.extend(related.chain(quote.map(|line| ("And", line))));
+            lines.push((if self.quote.is_empty() { "" } else { "Symptom" }, &self.summary));
+            lines.sort_by_key(|(label, _)| !label.is_empty());
         } else {
             lines.push(("", self.summary.as_str()));
-            lines.extend(["It says", "And"].into_iter().zip(quote));
+            lines.extend(related.chain(["It says", "And"].into_iter().zip(quote)).take(2));
         }
         lines.extend(self.guess.iter().map(|problem| ("Perhaps", &*problem.summary)));
         lines
@@ -273,6 +291,7 @@ impl Problem {
         }
         self.guess.iter_mut().for_each(|guess| guess.finish());
         let lines = self.evidence.iter_mut().chain(&mut self.log).chain(&mut self.field);
+        let lines = lines.chain(&mut self.limits).chain(&mut self.release).chain(&mut self.service);
         let offers = self.candidates.iter_mut().map(|repair| &mut repair.summary);
         for text in lines.chain(offers).chain([&mut self.summary, &mut self.fix]) {
             *text = one_line(text, LINE_MAX);

@@ -13,6 +13,7 @@ mod inquiries;
 mod network;
 mod objects;
 mod pods;
+mod projects;
 mod roles;
 pub(crate) mod scope;
 mod workloads;
@@ -22,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::finding::{Cause, Reference};
+use skiff_api::finding::{Cause, Severity};
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::object::{event, owners};
 use skiff_engine::{State, Viewer, schedule};
@@ -62,6 +63,8 @@ pub(crate) struct Classifier<'a> {
     observer: &'a dyn Observer,
     now: Millis,
     purpose: Purpose,
+    /// Whether slow and partial failures count. A command that waits for a workload does not ask for them.
+    pub(crate) is_thorough: bool,
     /// By the ID of the inquiry; `None` if there was no answer.
     answers: RefCell<BTreeMap<String, Option<Answer>>>,
     /// The open inquiries, by ID.
@@ -81,8 +84,10 @@ pub(crate) struct Outcome {
     pub(crate) checked: Vec<String>,
     /// What could not be checked, and why.
     pub(crate) unchecked: BTreeSet<String>,
-    /// Notes like those of `unchecked` about programs that keep printing an error, each with that error.
-    pub(crate) repeated_errors: BTreeMap<String, String>,
+    /// What may be a problem, or may be intended. `skiff status` shows those that have a symptom.
+    pub(crate) suspicions: Vec<Problem>,
+    /// The latest requests of the routes on the way.
+    pub(crate) requests: BTreeSet<String>,
     /// Notes like those of `unchecked` that are too common for `skiff status`. They may quote a program.
     pub(crate) doubts: BTreeSet<String>,
     /// Whether a Secret's values were read. A problem's text may then quote a part of one, such as a host name.
@@ -114,6 +119,7 @@ impl<'a> Classifier<'a> {
             observer: context.observer,
             now: context.now,
             purpose,
+            is_thorough: purpose != Purpose::Forecast,
             answers: RefCell::default(),
             wanted: RefCell::default(),
             progress: RefCell::default(),
@@ -223,6 +229,14 @@ impl<'a> Classifier<'a> {
         self.progress.borrow().path.iter().any(|key| key.kind == kind)
     }
 
+    /// Whether the chain leads here from a pod of another workload.
+    fn has_client(&self) -> bool {
+        let path = &self.progress.borrow().path;
+        path.iter().filter(|key| key.kind == Kind::Pod).count() > 1
+            || (path.iter().any(|key| key.kind == Kind::Ingress)
+                && path.last().is_some_and(|key| key.kind == Kind::Pod))
+    }
+
     /// Records a check that passed.
     fn checked(&self, sentence: impl Into<String>) {
         let sentence = sentence.into();
@@ -245,16 +259,12 @@ impl<'a> Classifier<'a> {
         self.fronts(workload).iter().any(|front| front.kind() == Kind::Ingress)
     }
 
-    /// Records an error that a running program keeps printing, unless the gateways can tell whether that program works.
-    fn note_repeated_error(&self, workload: &Object, error: &str) {
-        if !self.is_routed(workload) {
-            let what = format!(
-                "whether {} does its work, since it keeps printing an error",
-                Reference::from(workload.key())
-            );
-            let outcome = &mut self.progress.borrow_mut().outcome;
-            outcome.repeated_errors.insert(what, error.to_owned());
-        }
+    /// Records what keeps a verdict from being healthy, but is no alarm.
+    fn suspect(&self, mut problem: Problem) {
+        problem.severity = Severity::Info;
+        problem.symptoms.iter_mut().for_each(|symptom| symptom.severity = Severity::Info);
+        self.complete_advice(&mut problem);
+        self.progress.borrow_mut().outcome.suspicions.push(problem);
     }
 
     /// Records that the text of the problems may quote a part of a Secret's value.

@@ -1,5 +1,5 @@
 //! The view of `skiff status`, alerts and the UI's overview: the problems of all objects, listed by their symptoms.
-//! A finding never quotes a container's output, because logs may hold secrets.
+//! A finding never quotes a container's output, because alerts send it, and logs may hold secrets. Its entry does.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +33,51 @@ pub struct Entry {
     /// The further symptoms of a pod's failure, such as its Service without endpoints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<Finding>,
+    /// The Compose service that it is about.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
+    /// The further lines of the headline of `skiff why`, with their labels: the program's error, and a guess.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
+}
+
+impl From<Finding> for Entry {
+    fn from(finding: Finding) -> Self {
+        let root_cause = Some(finding.cause);
+        Self { finding, root_cause, effects: Vec::new(), service: None, details: Vec::new() }
+    }
+}
+
+impl Entry {
+    /// What it is about. A part of a project is named as in its file.
+    #[must_use]
+    pub fn subject(&self) -> String {
+        let subject = self.finding.subject();
+        let is_release = matches!(
+            self.finding.cause,
+            Cause::ReleaseUnfinished | Cause::WorkloadMissing | Cause::DailyPointFailed
+        );
+        match (&self.service, subject.name.split('.').nth(1)) {
+            (Some(service), _) => format!("service {}/{service}", subject.namespace),
+            (None, Some(project)) if is_release => {
+                format!("project {}/{project}", subject.namespace)
+            }
+            (None, _) => subject.to_string(),
+        }
+    }
+
+    /// Whether alerts send it. They keep their thresholds, unless a slow or partial failure has an observed cause.
+    #[must_use]
+    pub const fn is_alert(&self) -> bool {
+        !matches!(self.root_cause, Some(Cause::PagesFailing | Cause::RouteSlow))
+    }
+
+    /// Whether it is no alarm, but keeps the verdict from being healthy.
+    #[must_use]
+    pub fn is_suspicion(&self) -> bool {
+        let causes = [Cause::RepeatedError, Cause::RouteSlow];
+        !self.finding.is_problem() && causes.contains(&self.finding.cause)
+    }
 }
 
 /// The response to `skiff status`. It extends [`skiff_api::finding::Report`], whose fields are fixed and documented.
@@ -62,7 +107,7 @@ pub struct Status {
 }
 
 impl Status {
-    /// The verdict in a sentence, if there is no problem. `part` names what a partial report covers.
+    /// The verdict in a sentence, if there is no problem and no suspicion. `part` names what a partial report covers.
     #[must_use]
     pub fn headline(&self, part: &str) -> Option<String> {
         let sentence = match (self.unchecked.is_empty(), self.partial) {
@@ -70,7 +115,7 @@ impl Status {
             (true, true) => format!("All is well in {part}."),
             (true, false) => "All is well.".to_owned(),
         };
-        self.healthy.then_some(sentence)
+        (self.healthy && !self.findings.iter().any(Entry::is_suspicion)).then_some(sentence)
     }
 }
 
@@ -104,8 +149,9 @@ pub fn survey(context: Context<'_>, only: Option<&str>) -> Status {
 pub fn survey_without_secrets(context: Context<'_>, only: Option<&str>) -> Status {
     survey_with(context, only, |outcome| {
         if outcome.has_read_secret {
-            for problem in &mut outcome.problems {
+            for problem in outcome.problems.iter_mut().chain(&mut outcome.suspicions) {
                 WITHHELD.clone_into(&mut problem.summary);
+                problem.guess = None;
                 problem.fix.clear();
             }
         }
@@ -141,19 +187,30 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
             .collect(),
     });
     outcomes.iter_mut().for_each(redact);
-    let problems = roots
-        .iter()
-        .zip(&outcomes)
-        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |problem| (*root, problem)))
+    let found = || roots.iter().copied().zip(&outcomes);
+    let problems = found()
+        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |problem| (root, problem)))
         .filter(|(_, problem)| !problem.is_passing());
-    let findings = fold(entries(problems.clone()), problems.map(|(_, problem)| problem));
-    let unchecked: BTreeSet<_> = outcomes.into_iter().flat_map(unquoted_notes).collect();
+    // An error beside an alarm is usually its echo.
+    let troubled = problems.clone().filter(|(_, problem)| problem.is_alarming());
+    let troubled: BTreeSet<_> = troubled.map(|(_, problem)| &problem.object.namespace).collect();
+    let suspicions = found()
+        .flat_map(|(root, outcome)| outcome.suspicions.iter().map(move |problem| (root, problem)))
+        .filter(|(_, of)| !of.symptoms.is_empty() && !troubled.contains(&of.object.namespace));
+    let mut findings =
+        fold(entries(problems.clone().chain(suspicions)), problems.map(|(_, problem)| problem));
+    findings.sort_by_key(|entry| {
+        (entry.finding.severity, !entry.is_suspicion(), entry.finding.cause == Cause::RepeatedError)
+    });
+    let unchecked: BTreeSet<_> =
+        outcomes.into_iter().flat_map(|outcome| outcome.unchecked).collect();
     let unchecked = notes(scope.unchecked().chain(unchecked));
     let healthy = !findings.iter().any(|entry| entry.finding.is_problem());
+    let is_in_doubt = healthy && findings.iter().any(Entry::is_suspicion);
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
     Status {
         healthy,
-        verdict: Verdict::of(healthy, &unchecked),
+        verdict: if is_in_doubt { Verdict::Unverified } else { Verdict::of(healthy, &unchecked) },
         partial: !is_whole,
         findings,
         unchecked,
@@ -166,11 +223,6 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
         }),
         ..Status::default()
     }
-}
-
-fn unquoted_notes(outcome: Outcome) -> impl Iterator<Item = String> {
-    let errors = outcome.repeated_errors.into_keys();
-    outcome.unchecked.into_iter().chain(errors)
 }
 
 /// Servers, schedules and the cluster itself are for administrators.
@@ -242,12 +294,14 @@ fn fold<'a>(mut all: Vec<Entry>, problems: impl Iterator<Item = &'a Problem>) ->
         {
             entry.finding.severity = entry.finding.severity.min(finding.severity);
             if finding.cause == Cause::RouteFailing {
-                entry.finding.evidence += &format!(" Requests to {} fail.", finding.object);
+                entry.finding.evidence += &format!(
+                    " {}",
+                    finding.evidence.split_inclusive(". ").next().unwrap_or_default().trim()
+                );
             }
             entry.effects.push(finding);
         }
     }
-    all.sort_by_key(|entry| entry.finding.severity);
     all
 }
 
@@ -260,9 +314,21 @@ fn entry(root: Option<&Key>, problem: &Problem, symptom: &Finding) -> Entry {
             format!("{} {summary}", one_line(&symptom.evidence, LINE_MAX / 2)).trim(),
             LINE_MAX,
         );
-        let details =
-            root.map(|key| format!("See `{}`. ", command("why", key))).unwrap_or_default();
+        let question = root.map(|key| match &problem.service {
+            Some(service) => format!("skiff why {service} -n {}", key.namespace),
+            None => command("why", key),
+        });
+        let details = question.map(|line| format!("See `{line}`. ")).unwrap_or_default();
         finding.remedy = one_line(&format!("{details}{}", problem.fix), LINE_MAX);
     }
-    Entry { finding, root_cause: Some(problem.cause), effects: Vec::new() }
+    let lead = problem.lead().into_iter().filter(|(_, line)| *line != problem.summary);
+    let details = lead.map(|(label, line)| {
+        one_line(&format!("{}: {line}", if label.is_empty() { "It says" } else { label }), LINE_MAX)
+    });
+    Entry {
+        root_cause: Some(problem.cause),
+        service: problem.service.clone(),
+        details: details.collect(),
+        ..finding.into()
+    }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use skiff_api::Labels;
+use skiff_api::observation::RouteRequests;
 use skiff_engine::kinds::age;
 pub(crate) use skiff_engine::object::advice::command;
 
@@ -36,6 +37,29 @@ pub(crate) fn one_line(text: &str, characters_max: usize) -> String {
 /// Formats a duration as kubectl formats ages.
 pub(crate) fn human(duration: Duration) -> String {
     age::human(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX))
+}
+
+/// A short time, such as `40 ms` or `2.5 s`.
+#[must_use]
+pub fn response_time(millis: u64) -> String {
+    if millis < 1000 {
+        format!("{millis} ms")
+    } else {
+        format!("{}.{} s", millis / 1000, millis % 1000 / 100)
+    }
+}
+
+/// A route's latest requests by their status, with their times and their age.
+#[must_use]
+pub fn latest_requests(route: &RouteRequests) -> String {
+    let statuses = route.statuses.iter().map(|(status, count)| format!("{count} got {status}"));
+    format!(
+        "{}; median {}, slowest {}; the last one {} ago",
+        if route.statuses.is_empty() { "none was answered".to_owned() } else { listed(statuses) },
+        response_time(route.median_millis),
+        response_time(route.slowest_millis),
+        human(Duration::from_millis(route.last_millis_ago))
+    )
 }
 
 /// `part` as a percentage of `whole`, rounded down; zero if `whole` is zero.

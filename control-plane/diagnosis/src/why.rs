@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use skiff_api::finding::Reference;
+use skiff_api::finding::{Cause, Reference};
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::journal::EditView;
 use skiff_engine::policy::release;
@@ -20,6 +20,9 @@ use crate::text::{LINE_MAX, one_line};
 const PROBLEMS_MAX: usize = 10;
 /// The most lines about what was checked, and about what was not.
 pub(crate) const NOTES_MAX: usize = 20;
+
+/// The start of a line in [`Explanation::checked`] about a state that is intended.
+pub const INTENDED: &str = "No alarm for ";
 
 /// The result of a diagnosis, in a word.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,6 +75,25 @@ pub struct Explanation {
     /// What could not be checked, and why.
     #[serde(default)]
     pub unchecked: Vec<String>,
+    /// What may be a problem or may be intended, if there is no alarm. `unchecked` has a line for each.
+    #[serde(default)]
+    pub suspicions: Vec<Problem>,
+    /// A line for each route on the way, with its latest requests.
+    #[serde(default)]
+    pub requests: Vec<String>,
+    /// The Compose project that the object is, or belongs to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+}
+
+fn distinct(mut problems: Vec<Problem>) -> Vec<Problem> {
+    // What visitors meet comes before a suspicion about another service.
+    problems.sort_by_key(|problem| (problem.severity, problem.cause == Cause::RepeatedError));
+    let mut seen = BTreeSet::new();
+    problems.retain(|problem| seen.insert(problem.identity()));
+    problems.truncate(PROBLEMS_MAX);
+    problems.iter_mut().for_each(Problem::finish);
+    problems
 }
 
 pub(crate) fn notes(all: impl IntoIterator<Item = String>) -> Vec<String> {
@@ -80,18 +102,14 @@ pub(crate) fn notes(all: impl IntoIterator<Item = String>) -> Vec<String> {
 
 impl Explanation {
     fn new(object: Reference, outcome: Outcome) -> Self {
-        let mut problems = outcome.problems;
-        problems.sort_by_key(|problem| problem.severity);
-        let mut seen = BTreeSet::new();
-        problems.retain(|problem| seen.insert(problem.identity()));
-        problems.truncate(PROBLEMS_MAX);
-        problems.iter_mut().for_each(Problem::finish);
-        let errors = outcome
-            .repeated_errors
-            .into_iter()
-            .filter(|_| problems.is_empty())
-            .map(|(what, error)| format!("{what}: {error}"));
-        let unchecked = notes(errors.chain(outcome.doubts).chain(outcome.unchecked));
+        let problems = distinct(outcome.problems);
+        let has_alarm = problems.iter().any(Problem::is_alarming);
+        let suspicions = if has_alarm { Vec::new() } else { distinct(outcome.suspicions) };
+        let lines = suspicions.iter().map(|problem| {
+            let lead: Vec<_> = problem.lead().into_iter().map(|(_, line)| line).collect();
+            format!("whether {} works: {}", problem.object, lead.join(" "))
+        });
+        let unchecked = notes(lines.chain(outcome.doubts).chain(outcome.unchecked));
         Self {
             object,
             healthy: problems.is_empty(),
@@ -99,6 +117,9 @@ impl Explanation {
             problems,
             checked: notes(outcome.checked),
             unchecked,
+            suspicions,
+            requests: notes(outcome.requests),
+            project: None,
         }
     }
 
@@ -121,15 +142,20 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
     if is_namespace || project_of(state, key).is_some() {
         return survey(context, state, key, purpose);
     }
-    let classifier = Classifier::new(context, state, purpose);
+    let mut classifier = Classifier::new(context, state, purpose);
+    classifier.is_thorough &= question.includes_routes;
     classifier
         .classify(&[key], |key| {
-            let own = classifier.examine(key, question.client.as_ref());
-            if own.is_empty() && question.includes_routes && question.client.is_none() {
-                classifier.examine_fronts(key)
-            } else {
-                own
+            let mut found = classifier.examine(key, question.client.as_ref());
+            if question.includes_routes && question.client.is_none() {
+                let is_settled =
+                    |own: &Problem| own.is_alarming() || own.cause != Cause::CpuThrottled;
+                let of_routes = classifier.examine_fronts(key);
+                if !found.iter().any(is_settled) {
+                    found.extend(of_routes);
+                }
             }
+            found
         })
         .pop()
         .unwrap_or_default()
@@ -176,11 +202,12 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
         );
         whole.unchecked.extend(outcome.unchecked);
         whole.doubts.extend(outcome.doubts);
-        whole.repeated_errors.extend(outcome.repeated_errors);
+        whole.suspicions.extend(outcome.suspicions);
+        whole.requests.extend(outcome.requests);
         mentioned.extend(
             intended
                 .iter()
-                .map(|problem| format!("No alarm for {}: {}", problem.object, problem.summary)),
+                .map(|problem| format!("{INTENDED}{}: {}", problem.object, problem.summary)),
         );
     }
     whole
@@ -196,11 +223,16 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
 pub fn explain(context: Context<'_>, question: &Question) -> Explanation {
     let state = &context.viewer.state;
     let mut object = Reference::from(&question.object);
-    if let Some(project) = project_of(state, &question.object) {
+    let project = project_of(state, &question.object);
+    if let Some(project) = project {
         "Project".clone_into(&mut object.kind);
         project.clone_into(&mut object.name);
     }
-    Explanation::new(object, answer(context, state, question, Purpose::Question))
+    let of_member = || state.get(&question.object)?.meta().labels.get(release::COMPOSE_PROJECT);
+    Explanation {
+        project: project.or_else(of_member).map(str::to_owned),
+        ..Explanation::new(object, answer(context, state, question, Purpose::Question))
+    }
 }
 
 /// Explains a server, for an administrator.

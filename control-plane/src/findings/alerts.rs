@@ -99,9 +99,8 @@ async fn serve_targets(scanner: &Scanner) {
             let scan = move || (status::survey(inquirer.context(), None), inquirer.waited());
             match tokio::task::spawn_blocking(scan).await {
                 Ok((status, waited)) => {
-                    scans.send_replace(
-                        status.findings.into_iter().map(|entry| entry.finding).collect(),
-                    );
+                    let sent = status.findings.into_iter().filter(status::Entry::is_alert);
+                    scans.send_replace(sent.map(|entry| entry.finding).collect());
                     took = begun.elapsed().saturating_sub(waited);
                 }
                 Err(error) => tracing::error!(%error, "cannot scan for findings"),

@@ -32,7 +32,10 @@ pub(super) async fn list(
         let reports = &scanner.reports;
         let gateways = reports.gateways.known(&viewer.state, Instant::now());
         let traffic = |service: &_| reports.usage.traffic(service);
-        ok(&applications::list(&viewer, only.as_deref(), &gateways, &traffic))
+        let mut list = applications::list(&viewer, only.as_deref(), &gateways, &traffic);
+        let requests = reports.gateways.requests();
+        list.items.iter_mut().for_each(|application| application.add_requests(&requests));
+        ok(&list)
     });
     Ok(listed.await.map_err(|error| Status::failure(Reason::InternalError, error.to_string()))?)
 }

@@ -80,6 +80,8 @@ impl Scanner {
                 .collect(),
             gateways: self.reports.gateways.known(state, began.into_std()),
             route_failures: self.reports.gateways.failures(state, began.into_std()),
+            route_requests: self.reports.gateways.requests(),
+            activity: self.activity.by_pod(),
             unconfirmed_upgrade: crate::cluster::upgrade::pending_version(state),
             ca_expires: self.cluster.pki().authorities().signing().expires_at(),
             expired_nodes: self.reports.nodes.expired(),

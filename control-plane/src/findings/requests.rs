@@ -7,8 +7,8 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, future::join_all};
 use serde::de::DeserializeOwned;
 use skiff_api::finding::{DiskSpace, Disks};
-use skiff_api::observation::{DiskContents, NodeHealth};
-use skiff_api::{Object, Reason, Status, protocol};
+use skiff_api::observation::{DiskContents, NodeHealth, Span};
+use skiff_api::{Millis, Object, Reason, Status, protocol};
 use skiff_diagnosis::observe::{Answer, Contact, Denial, Inquiry, Run};
 use skiff_engine::State;
 use skiff_util::disk::Space;
@@ -26,6 +26,8 @@ use crate::util::now;
 const BYTES_MAX: usize = 256 << 10;
 /// How many log lines are searched for errors. The stack traces of frameworks have over a hundred.
 const LOG_LINES: usize = 250;
+/// How far back the lines of a certain time are sought. Docker reads a log from its start unless it is given a count.
+const SEARCHED_LINES: usize = 5000;
 /// How many bytes at the end of those lines are kept.
 const LOG_BYTES_MAX: usize = 48 << 10;
 /// Timeout for another server's denials. Those of the remaining servers still count.
@@ -60,6 +62,16 @@ pub(super) async fn own_denials(
     RawQuery(query): RawQuery,
 ) -> Result<Response, ErrorResponse> {
     Ok(ok(&scanner.denials.recent(Query::parse(query.as_deref())?.get("namespace"))))
+}
+
+/// The lines of a log with timestamps up to the end of a span, without those.
+fn until(log: &[u8], span: Span) -> Vec<u8> {
+    let text = String::from_utf8_lossy(log);
+    let lines = text.split_inclusive('\n').filter_map(|line| {
+        let (time, rest) = line.split_once(' ')?;
+        (Millis::parse(time)?.0 <= span.until).then_some(rest)
+    });
+    lines.collect::<String>().into_bytes()
 }
 
 /// Compares the clock in an answer that has just arrived with this server's.
@@ -115,7 +127,7 @@ impl Scanner {
         Some(bytes)
     }
 
-    async fn json<T: DeserializeOwned>(&self, node: &str, path: &str) -> Option<T> {
+    pub(super) async fn json<T: DeserializeOwned>(&self, node: &str, path: &str) -> Option<T> {
         serde_json::from_slice(&self.bytes(node, path).await?).ok()
     }
 
@@ -123,19 +135,25 @@ impl Scanner {
         let key = pod.key();
         let node = pod.pod()?.node.as_ref()?;
         let path = format!(
-            "/pods/{}/{}/{}/log?container={container}&tailLines={LOG_LINES}",
+            "/pods/{}/{}/{}/log?container={container}",
             key.namespace,
             key.name,
             pod.meta().uid
         );
+        let tail = format!("tailLines={LOG_LINES}");
         // The container may have been restarted since its status was written.
-        let choices: &[&str] = match run {
-            Run::Newest => &[""],
-            Run::Previous => &["&previous=true", ""],
-            Run::LastMinute => &["&sinceSeconds=60"],
+        let choices = match run {
+            Run::Newest => vec![tail],
+            Run::Previous => vec![format!("{tail}&previous=true"), tail],
+            Run::Since(time) => vec![format!("{tail}&sinceTime={time}")],
+            Run::During(span) => {
+                let from = Millis(span.from).rfc3339_micro();
+                vec![format!("tailLines={SEARCHED_LINES}&sinceTime={from}&timestamps=true")]
+            }
         };
         for choice in choices {
-            if let Some(bytes) = self.bytes(node, &format!("{path}{choice}")).await {
+            if let Some(bytes) = self.bytes(node, &format!("{path}&{choice}")).await {
+                let bytes = if let Run::During(span) = run { until(&bytes, span) } else { bytes };
                 let end = bytes.get(bytes.len().saturating_sub(LOG_BYTES_MAX)..)?;
                 return Some(String::from_utf8_lossy(end).into_owned());
             }

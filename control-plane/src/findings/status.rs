@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::Extension;
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
-use skiff_api::{Kind, Reason, Status};
+use skiff_api::{Key, Kind, Reason, Status};
 use skiff_diagnosis::plan::Limits;
 use skiff_diagnosis::{Context, risks, status};
 use skiff_engine::Viewer;
@@ -45,6 +45,7 @@ pub(super) async fn report(
     let state = scanner.cluster.store().read().await.map_err(unavailable)?;
     let mut viewer = who.viewer(state);
     let is_reader = !viewer.is_admin() && may_get_all_findings(&viewer);
+    let reader = viewer.clone();
     if is_reader {
         viewer = Viewer::admin(viewer.state);
     }
@@ -65,6 +66,12 @@ pub(super) async fn report(
         } else {
             status::survey(inquirer.context(), only.as_deref())
         };
+        for entry in &mut report.findings {
+            let pods = Key::new(Kind::Pod, &entry.finding.object.namespace, "");
+            if is_reader && !reader.may("get", &pods, "log") {
+                entry.details.clear();
+            }
+        }
         if !report.partial && report.pods.is_some_and(|pods| pods.total <= COUNTED_PODS_MAX) {
             report.missing_precautions = Some(risks::missing(inquirer.context(), None).len());
         }

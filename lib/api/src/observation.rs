@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +103,8 @@ pub struct Limited {
     pub throttled_percent: u8,
     /// How many of its processes were killed for lack of memory in the last five minutes of its current run.
     pub oom_kills: u64,
+    /// When that last happened, also if it was earlier, since the Unix epoch.
+    pub oom_killed_millis: Option<i64>,
 }
 
 /// An agent's response to `GET /pods/UID/ports/PORT`. With `?passive=true`, it makes no connection if a socket listens
@@ -137,6 +140,49 @@ pub struct ContainerFacts {
     /// What its last failed probe or hook has printed. It is only for those who may read its log.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failed_command: String,
+    /// When its last two probes or hooks with a command ran, the older one first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<Span>,
+}
+
+/// A time span, in milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// Its start.
+    pub from: i64,
+    /// Its end.
+    pub until: i64,
+}
+
+/// How long an agent watches a pod for an [`Activity`].
+pub const ACTIVITY_PERIOD: Duration = Duration::from_secs(8);
+
+/// An agent's response to `GET /pods/UID/activity`: how a pod has spent the [`ACTIVITY_PERIOD`] after the request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Activity {
+    /// The processor time of its containers.
+    pub cpu_millis: u64,
+    /// How long a CPU limit has held back a container, by its name.
+    pub throttled_millis: BTreeMap<String, u64>,
+    /// How long connections have waited to be accepted.
+    pub queued_millis: u64,
+    /// The servers that it has used.
+    pub calls: Vec<Calls>,
+}
+
+/// A pod's exchanges with one server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Calls {
+    /// The address to which it has connected.
+    pub server: SocketAddr,
+    /// For how long it was sending requests or waiting for answers.
+    pub busy_millis: u64,
+    /// Its longest wait for an answer.
+    pub waited_millis: u64,
+    /// Whether that was a wait for the connection itself.
+    pub is_unconnected: bool,
 }
 
 /// A gateway's periodic report. Read its two parts separately: through `flatten`, serde cannot read the numeric keys in
@@ -148,6 +194,8 @@ pub struct GatewayReport {
     pub report: Report,
     /// At most [`ROUTE_FAILURES_MAX`] records, those with the most failures first.
     pub failures: Vec<RouteFailures>,
+    /// The latest requests of as many routes, those with troubles first.
+    pub requests: Vec<RouteRequests>,
     /// The responses of the current routes to the busiest [`SERVICES_COUNTED_MAX`] Services, by `NAMESPACE/NAME`.
     pub services: BTreeMap<String, Responses>,
 }
@@ -186,10 +234,54 @@ impl Responses {
     }
 }
 
-/// The most records in [`GatewayReport::failures`].
+/// The most records in [`GatewayReport::failures`], and in [`GatewayReport::requests`].
 pub const ROUTE_FAILURES_MAX: usize = 256;
 
-/// The latest requests of one Ingress to one Service at one gateway, of which some have failed.
+/// From this time until its response begins, a request is slow.
+pub const SLOW: Duration = Duration::from_secs(1);
+
+/// The latest requests of one Ingress to one Service at one gateway.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RouteRequests {
+    /// The namespace.
+    pub namespace: String,
+    /// The Ingress's name.
+    pub ingress: String,
+    /// The Service's name.
+    pub service: String,
+    /// How many have got each status.
+    pub statuses: Vec<(u16, u32)>,
+    /// The median time until the response began.
+    pub median_millis: u64,
+    /// The longest one.
+    pub slowest_millis: u64,
+    /// The age of the last request.
+    pub last_millis_ago: u64,
+    /// The pages whose requests are slow or fail.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub troubles: Vec<RouteFailures>,
+}
+
+impl RouteRequests {
+    /// Adds those of another gateway. The median is that of the gateway which was used last.
+    pub fn merge(&mut self, other: Self) {
+        let mut statuses = BTreeMap::<u16, u32>::new();
+        for (status, count) in self.statuses.iter().chain(&other.statuses) {
+            let sum = statuses.entry(*status).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        self.statuses = statuses.into_iter().collect();
+        if other.last_millis_ago < self.last_millis_ago {
+            self.median_millis = other.median_millis;
+            self.last_millis_ago = other.last_millis_ago;
+        }
+        self.slowest_millis = self.slowest_millis.max(other.slowest_millis);
+        self.troubles.extend(other.troubles);
+    }
+}
+
+/// The latest requests of one Ingress to one Service at one gateway, of which some have failed or were slow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RouteFailures {
@@ -199,8 +291,8 @@ pub struct RouteFailures {
     pub ingress: String,
     /// The Service's name.
     pub service: String,
-    /// How many of the latest requests are counted: at most 32, and none from before the route or its endpoints last
-    /// changed.
+    /// How many of the latest requests are counted: at most 32. A record without a `path` has none from before the
+    /// route's endpoints last changed.
     pub requests: u32,
     /// How many of those have failed.
     pub failures: u32,
@@ -212,6 +304,18 @@ pub struct RouteFailures {
     pub last_millis_ago: u64,
     /// The endpoint that all failed requests went to, if it was the same one.
     pub endpoint: Option<IpAddr>,
+    /// Whether another endpoint has served requests meanwhile.
+    #[serde(default)]
+    pub others_work: bool,
+    /// The endpoint of the last failed request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_endpoint: Option<IpAddr>,
+    /// When that request ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_span: Option<Span>,
+    /// If only the requests for one path are counted, its method and pattern, such as `GET /orders/*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 /// Why a request to a route has failed.
@@ -232,6 +336,8 @@ pub enum RouteFault {
     Status(u16),
     /// The gateway has refused the request for one of the route's limits. The route works.
     Refused(Limit),
+    /// The response was good, but [`SLOW`].
+    Slow,
 }
 
 /// A limit of a route.

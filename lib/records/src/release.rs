@@ -14,6 +14,20 @@ pub const LABEL: &str = "compose.skiff.io/releases-of";
 pub const PRE_START_OF: &str = "compose.skiff.io/pre-start-of";
 /// The label of a Secret with a service's variables. Its value is the service's name.
 pub const VARIABLES_OF: &str = "compose.skiff.io/variables-of";
+
+/// The annotation of a claim with the name that its volume has in Docker.
+pub const VOLUME: &str = "compose.skiff.io/volume";
+/// The annotation of a service's Deployment with those of [`OTHER_KEYS`] that its Compose file has, separated by commas.
+pub const KEYS: &str = "compose.skiff.io/keys";
+/// The keys of a service that set the same field as another: that usual key, and this one.
+pub const OTHER_KEYS: [(&str, &str); 6] = [
+    ("image", "build"),
+    ("command", "entrypoint"),
+    ("expose", "ports"),
+    ("environment", "env_file"),
+    ("mem_limit", "deploy.resources.limits.memory"),
+    ("cpus", "deploy.resources.limits.cpus"),
+];
 /// What the names of the record and the lease begin with.
 pub const PREFIX: &str = "releases.";
 /// The annotation of a stopped Deployment with its former number of pods, and of a stopped pod's Services with

@@ -132,6 +132,7 @@ impl Config {
         GatewayReport {
             report: Report::new(&self.name, self.listen.http, self.listen.https),
             failures: Vec::new(),
+            requests: Vec::new(),
             services: std::collections::BTreeMap::new(),
         }
     }

@@ -4,10 +4,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use skiff_api::observation::{
-    ROUTE_FAILURES_MAX, Responses, RouteFailures, RouteFault, SERVICES_COUNTED_MAX,
+    ROUTE_FAILURES_MAX, Responses, RouteFailures, RouteFault, RouteRequests, SERVICES_COUNTED_MAX,
 };
 use skiff_api::usage::Duties;
 use skiff_network::Catalog;
@@ -17,7 +17,7 @@ use crate::balance::{Rate, Tick};
 use crate::canary_stats::CanaryStats;
 use crate::limiter::Limiter;
 use crate::metrics::{RouteStats, Version};
-use crate::outcomes::Outcomes;
+use crate::outcomes::{Outcomes, Subject};
 use crate::route::{Ambiguous, Backend, IngressRef, Route, RouteId, Table};
 use crate::serve::upstream::Upstream;
 
@@ -181,20 +181,32 @@ impl LiveTable {
         }
     }
 
+    fn subjects(&self, now: Instant) -> impl Iterator<Item = (Subject<'_>, &Outcomes)> {
+        let wall_clock = SystemTime::now();
+        self.outcomes.iter().map(move |((ingress, service), outcomes)| {
+            (Subject { ingress, service, now, wall_clock }, &**outcomes)
+        })
+    }
+
     /// The destinations with recent failures, those with the most first.
     pub(crate) fn failures(&self, now: Instant) -> Vec<RouteFailures> {
-        let mut failing: Vec<_> = self
-            .outcomes
-            .iter()
-            .filter_map(|((ingress, service), of)| of.report(ingress, service, now))
-            .collect();
+        let mut failing: Vec<_> =
+            self.subjects(now).filter_map(|(subject, of)| of.failures(subject)).collect();
         failing.sort_by_key(|record| {
             (record.last == RouteFault::Status(404), Reverse(record.failures))
         });
-        let all = self.outcomes.iter();
-        failing.extend(all.flat_map(|((ingress, service), of)| of.refusals(ingress, service, now)));
+        failing.extend(self.subjects(now).flat_map(|(subject, of)| of.refusals(subject)));
         failing.truncate(ROUTE_FAILURES_MAX);
         failing
+    }
+
+    /// The latest requests of the destinations: first those with troubles, then those in use.
+    pub(crate) fn requests(&self, now: Instant) -> Vec<RouteRequests> {
+        let mut all: Vec<_> =
+            self.subjects(now).filter_map(|(subject, of)| of.requests(subject)).collect();
+        all.sort_by_key(|record| (record.troubles.is_empty(), record.last_millis_ago));
+        all.truncate(ROUTE_FAILURES_MAX);
+        all
     }
 
     /// The responses of the busiest Services.

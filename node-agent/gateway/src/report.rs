@@ -74,8 +74,9 @@ pub(crate) async fn publish(shared: Arc<Shared>, published: watch::Sender<Arc<Ga
             traffic,
         };
         let failures = shared.live().failures(Instant::now());
+        let requests = shared.live().requests(Instant::now());
         let services = shared.live().responses();
-        published.send_replace(Arc::new(GatewayReport { report, failures, services }));
+        published.send_replace(Arc::new(GatewayReport { report, failures, requests, services }));
         tokio::time::sleep(INTERVAL_MIN).await;
     }
 }

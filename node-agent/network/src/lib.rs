@@ -31,6 +31,7 @@ pub mod ping;
 pub mod routes;
 pub mod rules;
 pub mod skipped;
+pub mod sockets;
 pub mod used;
 
 pub use catalog::{Catalog, ServiceKey};

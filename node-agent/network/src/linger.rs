@@ -4,19 +4,15 @@
 use std::fs::File;
 use std::io;
 use std::net::Ipv4Addr;
-use std::os::fd::AsFd as _;
 use std::pin::pin;
 use std::time::Duration;
 
-use rustix::net::netlink::SOCK_DIAG;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use crate::namespace::Bridge;
 use crate::namespace::{self, Namespace};
-use crate::netlink::{
-    DONE, DUMP, IPV4, NLMSG_ERROR, REQUEST, Socket, acknowledged, message, messages, u32_at,
-};
+use crate::netlink::u32_at;
+use crate::sockets::{ID_BYTES, Sockets};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After this many unanswered packets in a row, which take at least six seconds, the peer counts as dead.
@@ -27,15 +23,9 @@ const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// requests a new bridge port can miss.
 const RESET_TIME: Duration = Duration::from_millis(2200);
 
-/// The message types `SOCK_DIAG_BY_FAMILY` and `SOCK_DESTROY`.
-const BY_FAMILY: u16 = 20;
-const DESTROY: u16 = 21;
-const IPV6: u8 = 10;
-const TCP: u8 = 6;
 /// The states of a closed socket that has not sent everything: `FIN_WAIT1`, `LAST_ACK` and `CLOSING`.
 const CLOSING_STATES: u32 = (1 << 4) | (1 << 9) | (1 << 11);
-/// The size of `inet_diag_sockid`, and the offset of `idiag_wqueue` in `inet_diag_msg`.
-const ID_BYTES: usize = 48;
+/// The offset of `idiag_wqueue` in `inet_diag_msg`.
 const QUEUE_OFFSET: usize = 60;
 
 /// A socket's family and ID.
@@ -44,7 +34,7 @@ type Unsent = (u8, [u8; ID_BYTES]);
 /// A pod's network namespace that has unsent data.
 pub struct Linger {
     namespace: Namespace,
-    diagnostics: Socket,
+    sockets: Sockets,
     opened: Instant,
 }
 
@@ -54,12 +44,8 @@ impl Linger {
     /// # Errors
     /// Its sockets cannot be listed.
     pub async fn open(file: File) -> io::Result<Option<Self>> {
-        let enter = move || {
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
-            Socket::open(Some(SOCK_DIAG), 0)
-        };
-        let (namespace, diagnostics) = Namespace::open(enter).await?;
-        let mut linger = Self { namespace, diagnostics, opened: Instant::now() };
+        let (namespace, sockets) = Sockets::with_namespace(file).await?;
+        let mut linger = Self { namespace, sockets, opened: Instant::now() };
         let is_done = linger.unsent().await?.is_empty();
         Ok((!is_done).then_some(linger))
     }
@@ -99,39 +85,17 @@ impl Linger {
     }
 
     async fn reset(&mut self) -> io::Result<()> {
-        for socket in self.unsent().await? {
-            self.diagnostics.send(&message(DESTROY, REQUEST, &request(socket)))?;
+        for (family, id) in self.unsent().await? {
+            self.sockets.destroy(family, &id)?;
         }
         sleep(RESET_TIME).await;
         Ok(())
     }
 
     async fn unsent(&mut self) -> io::Result<Vec<Unsent>> {
-        let mut found = self.unsent_of(IPV4).await?;
-        // An IPv6 socket also carries IPv4.
-        found.extend(self.unsent_of(IPV6).await?);
-        Ok(found)
+        let waited = self.opened.elapsed();
+        self.sockets.list(CLOSING_STATES, |body| parse(body, waited)).await
     }
-
-    async fn unsent_of(&mut self, family: u8) -> io::Result<Vec<Unsent>> {
-        let all = request((family, [0; ID_BYTES]));
-        self.diagnostics.send(&message(BY_FAMILY, REQUEST | DUMP, &all))?;
-        let mut found = Vec::new();
-        loop {
-            for received in messages(self.diagnostics.receive().await?) {
-                match received.kind {
-                    DONE => return Ok(found),
-                    NLMSG_ERROR => acknowledged(received.body)?,
-                    _ => found.extend(parse(received.body, self.opened.elapsed())),
-                }
-            }
-        }
-    }
-}
-
-/// Encodes `inet_diag_req_v2`.
-fn request((family, id): Unsent) -> Vec<u8> {
-    [&[family, TCP, 0, 0][..], &CLOSING_STATES.to_ne_bytes(), &id].concat()
 }
 
 /// The socket of an `inet_diag_msg`, if it has data for a peer that responds.

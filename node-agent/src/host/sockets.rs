@@ -65,6 +65,12 @@ pub(crate) fn listeners(id: &str, pid: i32) -> Option<Listeners> {
     super::counters::is_in_container(id, pid).then_some(found)
 }
 
+/// The network namespace itself. `None` if the process is gone, or not in that container.
+pub(crate) fn namespace(id: &str, pid: i32) -> Option<File> {
+    let file = File::open(format!("/proc/{pid}/ns/net")).ok()?;
+    super::counters::is_in_container(id, pid).then_some(file)
+}
+
 fn socket(line: &str) -> Option<Socket> {
     let mut columns = line.split_whitespace();
     let (address, port) = columns.nth(1)?.split_once(':')?;

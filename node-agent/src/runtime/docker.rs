@@ -97,7 +97,7 @@ pub struct DockerRuntime {
     details: list::InspectionCache,
     addresses: addresses::Addresses,
     attached: attached::Attached,
-    failed_commands: facts::FailedCommands,
+    commands: facts::AllCommands,
     eager_sandboxes: bool,
     /// The image store as last queried, so that measuring its disk needs no answer from Docker.
     last_store: tokio::sync::watch::Sender<Option<ImageStore>>,
@@ -120,7 +120,7 @@ impl DockerRuntime {
             details: list::InspectionCache::default(),
             addresses: addresses::Addresses::default(),
             attached: attached::Attached::default(),
-            failed_commands: Default::default(),
+            commands: Default::default(),
             eager_sandboxes: config.eager_sandboxes,
             last_store: Default::default(),
         })
@@ -421,6 +421,10 @@ impl Runtime for DockerRuntime {
 
     fn listeners(&self, id: &ContainerId) -> Option<crate::host::sockets::Listeners> {
         crate::host::sockets::listeners(&id.0, self.details.pid(&id.0)?)
+    }
+
+    fn network_namespace(&self, id: &ContainerId) -> Option<std::fs::File> {
+        crate::host::sockets::namespace(&id.0, self.details.pid(&id.0)?)
     }
 
     fn limit_counters(&self, id: &ContainerId) -> Option<crate::host::stats::LimitCounters> {

@@ -139,9 +139,12 @@ impl Samples {
                 container: container.container.name.to_string(),
                 throttled_percent: history.throttled_percent(now, counters),
                 oom_kills: history.oom_kills(counters),
+                oom_killed_millis: history.killed.map(|at| wall_clock().before(now - at).0),
             });
         }
-        limited.retain(|container| container.oom_kills > 0 || container.throttled_percent > 0);
+        limited.retain(|container| {
+            container.oom_killed_millis.is_some() || container.throttled_percent > 0
+        });
         limited
             .sort_by_key(|container| Reverse((container.oom_kills, container.throttled_percent)));
         limited.truncate(LIMITED_MAX);
@@ -149,26 +152,37 @@ impl Samples {
     }
 }
 
-/// One container's samples within [`OOM_WINDOW`], oldest first.
+/// One container's past.
 #[derive(Debug)]
-struct History(VecDeque<(Instant, LimitCounters)>);
+struct History {
+    /// Those within [`OOM_WINDOW`], oldest first.
+    samples: VecDeque<(Instant, LimitCounters)>,
+    kills: u64,
+    /// When the last kill was noticed.
+    killed: Option<Instant>,
+}
 
 impl History {
     /// Begins with the container's start, when its counters were zero.
     fn new(now: Instant, age: Duration) -> Self {
         let start = now.checked_sub(age).map(|at| (at, LimitCounters::default()));
-        Self(start.into_iter().collect())
+        Self { samples: start.into_iter().collect(), kills: 0, killed: None }
     }
 
     fn add(&mut self, now: Instant, counters: LimitCounters) {
-        self.0.retain(|(at, _)| now - *at <= OOM_WINDOW);
-        if self.0.back().is_none_or(|(at, _)| now - *at >= INTERVAL) {
-            self.0.push_back((now, counters));
+        self.samples.retain(|(at, _)| now - *at <= OOM_WINDOW);
+        if counters.oom_kills > self.kills && !self.samples.is_empty() {
+            self.killed = Some(now);
+        }
+        self.kills = counters.oom_kills;
+        if self.samples.back().is_none_or(|(at, _)| now - *at >= INTERVAL) {
+            self.samples.push_back((now, counters));
         }
     }
 
     fn throttled_percent(&self, now: Instant, counters: LimitCounters) -> u8 {
-        let Some((at, earlier)) = self.0.iter().rfind(|(at, _)| now - *at >= THROTTLING_WINDOW)
+        let Some((at, earlier)) =
+            self.samples.iter().rfind(|(at, _)| now - *at >= THROTTLING_WINDOW)
         else {
             return 0;
         };
@@ -180,7 +194,7 @@ impl History {
     }
 
     fn oom_kills(&self, counters: LimitCounters) -> u64 {
-        let earlier = self.0.front().map_or(counters, |(_, earlier)| *earlier);
+        let earlier = self.samples.front().map_or(counters, |(_, earlier)| *earlier);
         counters.oom_kills.saturating_sub(earlier.oom_kills)
     }
 }

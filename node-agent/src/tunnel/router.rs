@@ -64,6 +64,7 @@ impl Tunnel {
                 self.with_pods(Box::pin(self.open_log([namespace, name, uid], uri.query()))).await
             }
             ("GET", ["pods", uid, "ports", port]) => self.test_port(uid, port, uri.query()).await,
+            ("GET", ["pods", uid, "activity"]) => Box::pin(self.activity(uid)).await,
             ("GET", ["pods", uid, "containers", name]) => self.container_facts(uid, name).await,
             ("GET", ["kept-logs", namespace, uid]) => {
                 self.list_kept_logs([namespace, uid], uri.query()).await

@@ -26,10 +26,13 @@ pub async fn first(client: &Client, key: &Key) -> Option<Problem> {
 /// A problem on one line, as in `pod "x": CrashLoop: …`.
 #[must_use]
 pub fn line(problem: &Problem) -> String {
-    let pod = problem.chain.iter().find(|reference| reference.kind == "Pod");
-    let mut parts: Vec<_> = pod.map(|pod| format!("pod {:?}:", pod.name)).into_iter().collect();
-    parts.push(format!("{:?}: {}", problem.cause, problem.summary));
-    parts.extend(problem.evidence.first().cloned());
+    let mut parts = vec![problem.summary.clone()];
+    if problem.service.is_none() {
+        let pod = problem.chain.iter().find(|reference| reference.kind == "Pod");
+        let pod = pod.map(|pod| format!("pod {:?}: ", pod.name)).unwrap_or_default();
+        parts.insert(0, format!("{pod}{:?}:", problem.cause));
+        parts.extend(problem.evidence.first().cloned());
+    }
     let last = problem.log.iter().rfind(|line| !line.trim().is_empty());
     let quoted = problem.quote.first().or(last);
     parts.extend(quoted.map(|line| format!("It says: {line}")));

@@ -11,10 +11,9 @@ use skiff_engine::policy::anonymous::{CARRIED_FROM, has_files};
 use skiff_objects::{AnyObject as _, Container, Pod, Volume, VolumeMount, Workload};
 
 use super::Stored;
-use super::view::{Template, claim};
+pub use skiff_records::release::VOLUME;
 
-/// The annotation of a claim with the name that its volume has in Docker.
-pub const VOLUME: &str = "compose.skiff.io/volume";
+use super::view::{Template, claim};
 
 /// The annotation of a claim with the node's directory from which it has got its data.
 pub const MOVED_FROM: &str = "compose.skiff.io/moved-from";

@@ -178,6 +178,7 @@ impl Observed {
             (State::Waiting(_), _) if view::starts_first(object) => {
                 State::Waiting(format!("Waiting for the new version of {name} to take over..."))
             }
+            (State::Waiting(_), _) => State::Waiting(format!("Waiting for {name} to be ready...")),
             (state, _) => state,
         }
     }
@@ -273,8 +274,11 @@ impl Project {
                 .problems
                 .retain(|problem| problem.cause != Cause::Starting && is_relevant(problem));
         }
-        let explanation = explanation.filter(|found| !found.problems.is_empty());
-        let problem = explanation.as_ref().and_then(|found| found.problems.first());
+        let explanation =
+            explanation.filter(|found| !found.problems.is_empty() || !found.suspicions.is_empty());
+        let problem = explanation
+            .as_ref()
+            .and_then(|found| found.problems.first().or(found.suspicions.first()));
         let output = match pod.filter(|_| problem.is_none_or(|problem| problem.log.is_empty())) {
             Some(pod) => {
                 let name = pod.metadata().name().to_owned();

@@ -58,6 +58,8 @@ pub(super) struct Switch {
     baseline: baseline::Baseline,
     /// The running sites that it keeps or removes.
     sites: BTreeMap<String, sites::Site>,
+    /// The unchanged sites that did not work before it.
+    broken_before: BTreeSet<String>,
     /// The first request for each service's new pods.
     checks: BTreeMap<String, Check>,
     /// The services that have not been written, with what they wait for.
@@ -158,6 +160,7 @@ impl Switch {
             live: Vec::new(),
             baseline: baseline::Baseline::default(),
             sites: BTreeMap::new(),
+            broken_before: BTreeSet::new(),
             checks: BTreeMap::new(),
             rerouted: BTreeSet::new(),
             judge: Judge::new(options.is_patient),

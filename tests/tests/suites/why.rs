@@ -12,6 +12,7 @@ mod answer;
 mod case;
 mod full;
 mod objects;
+mod projects;
 mod record;
 mod site;
 mod trial;

@@ -15,7 +15,7 @@ use crate::client::connect;
 use crate::output::error::CliError;
 use crate::output::{age, print};
 
-/// The number of findings that are shown with evidence and remedy. With [`BRIEF`], they fill 24 lines.
+/// The number of findings that are shown with evidence and remedy. With [`BRIEF`], they fill about 24 lines.
 const DETAILED: usize = 3;
 /// The number of further findings that get one line each.
 const BRIEF: usize = 8;
@@ -30,15 +30,11 @@ pub(crate) async fn run(connection: &Connection, args: &FindingsArgs) -> Result<
     }
     let report = match cluster.client.json::<Status>(request).await {
         Ok(report) => report,
-        Err(error) => {
-            let finding = outage(error)?;
-            let root_cause = Some(finding.cause);
-            Status {
-                verdict: Verdict::Unhealthy,
-                findings: vec![Entry { finding, root_cause, effects: Vec::new() }],
-                ..Status::default()
-            }
-        }
+        Err(error) => Status {
+            verdict: Verdict::Unhealthy,
+            findings: vec![outage(error)?.into()],
+            ..Status::default()
+        },
     };
     let printed = match args.output {
         Some(format) => print::document(format, &json!(report)),
@@ -79,29 +75,33 @@ fn outage(error: ClientError) -> Result<Finding, CliError> {
     })
 }
 
-fn heading(finding: &Finding, now: Millis) -> String {
+fn heading(entry: &Entry, now: Millis) -> String {
+    let finding = &entry.finding;
     let severity = finding.severity.word().to_ascii_uppercase();
     let lasted = finding.since.as_ref().map(|since| format!(", for {}", age::since(since, now)));
-    let (title, subject) = (finding.cause.title(), finding.subject());
-    format!("{severity}: {title}: {subject}{}", lasted.unwrap_or_default())
+    format!(
+        "{severity}: {}: {}{}",
+        finding.cause.title(),
+        entry.subject(),
+        lasted.unwrap_or_default()
+    )
 }
 
 fn screen(report: &Status, all: bool, now: Millis) -> String {
     let mut blocks: Vec<_> =
         report.headline("the part of the cluster that was checked").into_iter().collect();
-    let mut findings = report.findings.iter().map(|entry| &entry.finding);
-    let problems = findings.clone().filter(|finding| finding.is_problem()).count();
-    let detailed = if all { report.findings.len() } else { problems.min(DETAILED) };
-    for finding in findings.by_ref().take(detailed) {
-        blocks.push(format!(
-            "{}\n  {}\n  {}",
-            heading(finding, now),
-            finding.evidence,
-            finding.remedy
-        ));
+    let mut findings = report.findings.iter();
+    let problems =
+        findings.clone().filter(|entry| entry.finding.is_problem() || entry.is_suspicion());
+    let detailed = if all { report.findings.len() } else { problems.count().min(DETAILED) };
+    for entry in findings.by_ref().take(detailed) {
+        let Finding { evidence, remedy, .. } = &entry.finding;
+        let lines = [evidence].into_iter().chain(&entry.details).chain([remedy]);
+        let lines: Vec<_> = lines.map(String::as_str).filter(|line| !line.is_empty()).collect();
+        blocks.push(format!("{}\n  {}", heading(entry, now), lines.join("\n  ")));
     }
     let mut brief: Vec<String> =
-        findings.by_ref().take(BRIEF).map(|finding| heading(finding, now)).collect();
+        findings.by_ref().take(BRIEF).map(|entry| heading(entry, now)).collect();
     match findings.count() + report.omitted {
         0 if brief.is_empty() => {}
         0 => brief.push("For details: skiff status --all".to_owned()),

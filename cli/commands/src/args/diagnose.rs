@@ -11,9 +11,12 @@ use super::{VersionFormat, parse_duration};
 /// Arguments of `skiff why`.
 #[derive(Clone, Debug, Args)]
 pub struct WhyArgs {
-    /// A name such as web, a host name, TYPE/NAME or TYPE NAME, project/NAME, or server/NAME
-    #[arg(value_name = "OBJECT", required = true, num_args = 1..=2)]
+    /// A name such as web, a host name, TYPE/NAME or TYPE NAME, project/NAME, or server/NAME [default: this directory's project]
+    #[arg(value_name = "OBJECT", num_args = 1..=2)]
     pub object: Vec<String>,
+    /// For a project: also show the evidence, the output, the Kubernetes objects and further problems
+    #[arg(long)]
+    pub all: bool,
     /// For a Service: check the NetworkPolicies for this client pod, given as NAME or NAMESPACE/NAME
     #[arg(long, value_name = "POD")]
     pub from: Option<String>,

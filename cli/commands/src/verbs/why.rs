@@ -3,7 +3,7 @@
 use skiff_api::finding::Cause;
 use skiff_api::{Kind, protocol};
 use skiff_client::{Request, request::about};
-use skiff_diagnosis::why::Explanation;
+use skiff_diagnosis::why::{Explanation, INTENDED};
 use skiff_diagnosis::{Problem, Repair, plan::Question};
 use skiff_records::release;
 
@@ -15,6 +15,8 @@ use crate::output::{age, print};
 
 /// How many problems are shown in full.
 const DETAILED: usize = 2;
+/// The most lines of an answer about a project.
+const PROJECT_LINES_MAX: usize = 8;
 /// How many fields of the last change are shown.
 const FIELDS_SHOWN: usize = 3;
 
@@ -47,6 +49,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
     let found: Explanation = cluster.client.json(request).await?;
     let printed = match args.output {
         Some(format) => print::document(format, &serde_json::json!(found)),
+        None if args.all => print::text(&whole(&found)),
         None => print::text(&screen(&found)),
     };
     match found.problems.iter().find_map(|problem| problem.repair.as_ref()) {
@@ -95,6 +98,49 @@ fn labelled(label: &str, lines: impl IntoIterator<Item = String>) -> String {
 }
 
 pub(crate) fn screen(found: &Explanation) -> String {
+    if found.project.is_some() { brief(found) } else { whole(found) }
+}
+
+/// The answer about a project or a part of it: its first problem, in Compose's words.
+fn brief(found: &Explanation) -> String {
+    let alarms = found.problems.iter().filter(|problem| problem.is_alarming());
+    let others = found.problems.iter().filter(|problem| !problem.is_alarming());
+    let mut all = alarms.chain(&found.suspicions).chain(others);
+    let requests = found.requests.iter().map(|line| ("Requests", line.as_str()));
+    let Some(problem) = all.next() else {
+        let name = &found.object.name;
+        let first = if found.unchecked.is_empty() {
+            format!("{name} is healthy.")
+        } else {
+            format!("No problem found in {name}, but parts were not checked.")
+        };
+        let unchecked = found.unchecked.iter().map(|line| ("Not checked", line.as_str()));
+        let intended = found.checked.iter().filter_map(|line| line.strip_prefix(INTENDED));
+        let intended = intended.filter_map(|line| Some(("No alarm", line.split_once(": ")?.1)));
+        let lines = unchecked.take(3).chain(requests.take(2)).chain(intended);
+        return format!("{first}\n{}", rows(lines.take(PROJECT_LINES_MAX - 1)));
+    };
+    let remark = if problem.is_alarming() { "" } else { " (No alarm.)" };
+    let also = all.map(|other| other.summary.as_str()).find(|other| *other != problem.summary);
+    let mut lines: Vec<_> = problem.lead().into_iter().skip(1).chain(requests.take(1)).collect();
+    let fix = [&problem.fix].into_iter().chain(problem.guess.iter().map(|guess| &guess.fix));
+    let fix = ["Fix", "If so"].into_iter().zip(fix).filter(|(_, fix)| !fix.is_empty());
+    let last: Vec<_> = fix
+        .map(|(label, fix)| (label, fix.as_str()))
+        .take(1)
+        .chain(also.map(|line| ("Also", line)))
+        .collect();
+    lines.extend(problem.release.as_deref().map(|line| ("Release", line)));
+    lines.extend(problem.limits.as_deref().map(|line| ("Limits", line)));
+    lines.truncate(PROJECT_LINES_MAX - 1 - last.len());
+    format!("{}{remark}\n{}", problem.summary, rows(lines.into_iter().chain(last)))
+}
+
+fn rows<'a>(lines: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    lines.map(|(label, line)| labelled(&format!("{label}:"), [line.to_owned()])).collect()
+}
+
+fn whole(found: &Explanation) -> String {
     let mut blocks: Vec<_> = found.problems.iter().take(DETAILED).map(detailed).collect();
     blocks.extend(found.headline().map(|line| line + "\n"));
     blocks.push(labelled(
@@ -107,6 +153,7 @@ pub(crate) fn screen(found: &Explanation) -> String {
     ));
     blocks.push(
         labelled("Not checked:", found.unchecked.clone())
+            + &labelled("Requests:", found.requests.clone())
             + &labelled("Checks:", found.checked.clone()),
     );
     blocks.retain(|block| !block.is_empty());
@@ -149,9 +196,11 @@ fn detailed(problem: &Problem) -> String {
             problem.field.iter().map(|field| format!("{field} of {}", problem.object)),
         ),
         labelled("Evidence:", problem.evidence.clone()),
+        labelled("Limits:", problem.limits.clone()),
         labelled("Output:", problem.log.iter().map(|line| format!("| {line}"))),
         labelled("Last change:", change),
-        labelled("Fix:", [problem.fix.clone()]),
+        labelled("Release:", problem.release.clone()),
+        labelled("Fix:", problem.fix.lines().map(str::to_owned)),
         labelled(
             "If so:",
             problem.guess.iter().map(|problem| problem.fix.clone()).filter(|fix| !fix.is_empty()),

@@ -9,7 +9,7 @@ use serde_json::Value;
 use skiff_api::finding::Reference;
 use skiff_api::{Key, Kind, Subresource, protocol};
 use skiff_client::{Request, request::about};
-use skiff_diagnosis::applications::{Application, Applications, pod_count};
+use skiff_diagnosis::applications::{Application, Applications, latest_requests, pod_count};
 use skiff_diagnosis::{status::Status, why::Explanation};
 use skiff_engine::journal::CommandView;
 use skiff_engine::object::owners::WORKLOADS;
@@ -161,7 +161,9 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
     let causes: Vec<_> = suspects
         .iter()
         .zip(&answers)
-        .flat_map(|(key, answer)| answer.problems.iter().map(move |problem| (key, problem)))
+        .flat_map(|(key, answer)| {
+            answer.problems.iter().chain(&answer.suspicions).map(move |problem| (key, problem))
+        })
         .filter(|(_, problem)| seen.insert((problem.cause, &problem.object, &problem.field)))
         .collect();
     Ok(html! {
@@ -178,10 +180,12 @@ async fn health(view: View<'_>, loaded: &Loaded) -> Fetched<Markup> {
 }
 
 fn routes(view: View<'_>, application: &Application) -> Table<'static> {
-    let mut table = Table::new(&["URL", "Service"]);
+    let mut table = Table::new(&["URL", "Service", "Latest requests"]);
     for route in &application.routes {
         let service = Key::new(Kind::Service, &application.namespace, &route.service);
-        table.row(&route.url, [widgets::url(&route.url), widgets::name(view, &service)]);
+        let requests = application.requests.iter().find(|of| of.service == route.service);
+        let requests = html! { (requests.map(latest_requests).unwrap_or_default()) };
+        table.row(&route.url, [widgets::url(&route.url), widgets::name(view, &service), requests]);
     }
     table
 }

@@ -2,7 +2,6 @@
 
 use futures_util::future::join_all;
 use maud::{Markup, html};
-use skiff_api::finding::Finding;
 use skiff_api::{Key, Kind, protocol};
 use skiff_client::{Request, request::about};
 use skiff_diagnosis::applications::{Application, Applications, TRAFFIC_WINDOW};
@@ -40,16 +39,15 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
     let fixes = join_all(explained.map(|entry| fix(view, entry)).collect::<Vec<_>>()).await;
     let risks = Box::pin(risks(view, &report)).await;
     let nothing = html! {};
-    let mut found = report
-        .findings
-        .iter()
-        .map(|entry| &entry.finding)
-        .zip(fixes.iter().chain(std::iter::repeat(&nothing)));
-    let worst = if report.healthy { None } else { found.next() };
+    let mut found = report.findings.iter().zip(fixes.iter().chain(std::iter::repeat(&nothing)));
+    let headline = report.headline(link.namespace().unwrap_or("your namespaces"));
+    let worst = if headline.is_some() { None } else { found.next() };
     let mut others = Table::new(&["Finding", "Since", "Object and evidence"]);
-    for (finding, fix) in found.take(FINDINGS_SHOWN) {
-        let details =
-            wrap(&html! { div { (reference(view, finding.subject())) } (finding.evidence) (fix) });
+    for (entry, fix) in found.take(FINDINGS_SHOWN) {
+        let finding = &entry.finding;
+        let details = wrap(
+            &html! { div { (reference(view, finding.subject())) } (finding.evidence) @for line in &entry.details { div { (line) } } (fix) },
+        );
         let since = when(finding.since.as_deref().unwrap_or(""));
         others.row(
             format!("{} {}", finding.cause.title(), finding.subject()),
@@ -57,7 +55,7 @@ pub(super) async fn render(view: View<'_>) -> Fetched<Markup> {
         );
     }
     Ok(html! {
-        (verdict(view, &report, worst))
+        (verdict(view, &report, headline, worst))
         (tiles(view, &report))
         section.card #applications {
             header { h2 { "Applications" } (widgets::filter(link)) }
@@ -118,14 +116,20 @@ async fn fix(view: View<'_>, entry: &Entry) -> Markup {
     html! { @if let Some(repair) = cause.and_then(|problem| problem.repair.as_ref()) { (reports::repair(view, &key, repair)) } }
 }
 
-fn verdict(view: View<'_>, report: &Status, worst: Option<(&Finding, &Markup)>) -> Markup {
+fn verdict(
+    view: View<'_>,
+    report: &Status,
+    headline: Option<String>,
+    worst: Option<(&Entry, &Markup)>,
+) -> Markup {
     html! { @match worst {
         None => section.notice.(if report.unchecked.is_empty() { "good" } else { "warn" }) {
-            h1 { (report.headline(view.link.namespace().unwrap_or("your namespaces")).unwrap_or_default()) }
+            h1 { (headline.unwrap_or_default()) }
             @for what in &report.unchecked { p.muted { "Not checked: " (what) "." } }
         },
-        Some((worst, fix)) => section.notice.(findings::tone(worst.severity)) {
+        Some((Entry { finding: worst, details, .. }, fix)) => section.notice.(findings::tone(worst.severity)) {
             h1 { (worst.cause.title()) ": " (reference(view, worst.subject())) } p { (worst.evidence) }
+            @for line in details { p { (line) } }
             @if fix.0.is_empty() { p.muted { (worst.remedy) } } @else { (fix) }
             @for what in &report.unchecked { p.muted { "Not checked: " (what) "." } }
         },

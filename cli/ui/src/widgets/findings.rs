@@ -9,7 +9,7 @@ use skiff_diagnosis::status::Status;
 
 use crate::memo::Slow;
 
-/// The worst problem of each object in a report. A stopped workload counts too: it is intended, but not healthy.
+/// The worst problem of each object in a report. A stopped workload and a suspicion count too: they are no alarm, but not healthy.
 pub(crate) struct Problems<'a> {
     by_object: BTreeMap<&'a Reference, &'a Finding>,
     is_complete: bool,
@@ -64,8 +64,11 @@ impl<'a> Problems<'a> {
             .findings
             .iter()
             .rev()
-            .map(|entry| &entry.finding)
-            .filter(|finding| finding.is_problem() || finding.cause == Cause::ScaledToZero);
+            .filter(|entry| {
+                let finding = &entry.finding;
+                finding.is_problem() || entry.is_suspicion() || finding.cause == Cause::ScaledToZero
+            })
+            .map(|entry| &entry.finding);
         Self {
             by_object: worst_last
                 .flat_map(|finding| [(&finding.object, finding), (finding.subject(), finding)])

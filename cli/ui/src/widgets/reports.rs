@@ -28,6 +28,7 @@ pub(crate) fn explanation(view: View<'_>, asked: &Key, found: &Explanation) -> M
             }
         }
         @for shown in &found.problems { (problem(view, asked, shown)) }
+        @for line in &found.requests { p.muted { "Requests for " (line) "." } }
     } }
 }
 
@@ -43,7 +44,9 @@ pub(crate) fn problem(view: View<'_>, asked: &Key, problem: &Problem) -> Markup 
             @if !problem.evidence.is_empty() { dt { "Evidence" } dd { @for line in &problem.evidence { div { (line) } } } }
             @if !problem.log.is_empty() { dt { "Output" } dd { pre { (problem.log.join("\n")) } } }
             @if let Some(change) = &problem.last_change { dt { "Last change" } dd { (edit(view, change, &html! {})) } }
-            dt { "Fix" } dd { (problem.fix) @if let Some(found) = &problem.repair { (repair(view, asked, found)) } }
+            @if let Some(limits) = &problem.limits { dt { "Limits" } dd { (limits) } }
+            @if let Some(release) = &problem.release { dt { "Release" } dd { (release) } }
+            @if !problem.fix.is_empty() { dt { "Fix" } dd { (problem.fix) @if let Some(found) = &problem.repair { (repair(view, asked, found)) } } }
             @if let Some(guess) = problem.guess.as_ref().filter(|guess| !guess.fix.is_empty()) { dt { "If so" } dd { (guess.fix) } }
         }
     } }

@@ -3,7 +3,7 @@
 use super::Messages;
 
 /// The name, the output, and words of the first and the second quotation.
-const CASES: [(&str, &str, &[&str]); 15] = [
+const CASES: [(&str, &str, &[&str]); 17] = [
     (
         "gunicorn",
         "[1] [7] [ERROR] Exception in worker process\nTraceback (most recent call last):\n  File \"/a.py\", line 1\n    import stripe\n\
@@ -78,6 +78,17 @@ const CASES: [(&str, &str, &[&str]); 15] = [
         "pydantic.ValidationError: 1 validation error\napi_key\n  field required\n",
         &["api_key | field required"],
     ),
+    (
+        "Rust",
+        "thread 'main' (7) panicked at src/main.rs:9:41:\ncalled `Result::unwrap()` on an `Err` value: NotPresent\nstack backtrace:\n   0: rust_begin_unwind\n\
+      note: Some details are omitted, run with `RUST_BACKTRACE=full` for a verbose backtrace.\n",
+        &["src/main.rs:9:41: | called `Result::unwrap()` on an `Err` value: NotPresent"],
+    ),
+    (
+        "Node's heap",
+        "FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory\n 1: 0x7f1 node::Abort() [libnode.so]\n22: 0x55f935350031 _start [node]\n",
+        &["heap out of memory"],
+    ),
     ("no error", "INFO 0 errors\nListening on 8080\n", &[]),
 ];
 
@@ -106,5 +117,19 @@ fn a_job_that_keeps_failing_is_an_error_and_a_logged_statement_is_none() {
     ] {
         let repeated = Messages::read(&line.repeat(2)).persistent();
         assert_eq!(repeated.has_error(), expected, "{line}");
+    }
+}
+
+#[test]
+fn a_quotation_loses_its_time_and_nothing_else() {
+    for (line, expected) in [
+        ("[2027-01-04 10:00:01 +0000] [7] [CRITICAL] WORKER TIMEOUT", "[CRITICAL] WORKER TIMEOUT"),
+        ("2027-01-04 10:00:01.123 UTC [61] ERROR:  no table", "ERROR:  no table"),
+        ("1:M 04 Jan 2027 10:00:01.5 # Failed to save", "Failed to save"),
+        ("time=2027-01-04T10:00:01Z level=error msg=no", "level=error msg=no"),
+        ("ValueError: bad time 10:00:61", "ValueError: bad time 10:00:61"),
+        ("Bad time 10:00:01 is invalid", "Bad time 10:00:01 is invalid"),
+    ] {
+        assert_eq!(Messages::read(line).quote(), [expected]);
     }
 }

@@ -3,22 +3,26 @@
 
 mod changes;
 mod connections;
+mod delays;
 mod exits;
 mod limits;
 mod names;
 mod paths;
 mod probes;
+mod requests;
 mod resolver;
 mod start;
 mod variables;
 
 use std::cell::OnceCell;
+use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::fault::Fault;
 use skiff_api::finding::{Cause, Finding};
 use skiff_api::json::{at, items};
+use skiff_api::observation::Span;
 use skiff_objects::{ContainerStatus, Event};
 
 use super::pods::{PATIENCE, Pod, are_siblings};
@@ -27,8 +31,15 @@ use crate::environment::{self, Environment};
 use crate::observe::Run;
 use crate::output::{Complaint, Output};
 use crate::problem::{Grade, Problem};
-use crate::text::{command, human, one_line};
+use crate::text::{human, one_line};
 use skiff_engine::object::owners;
+
+/// How much of a working container's output counts: at least and at most.
+const RECENT: (Duration, Duration) = (Duration::from_secs(60), Duration::from_secs(3600));
+/// How long a program may keep retrying after it or a server has started.
+const SETTLING: Duration = Duration::from_secs(20);
+/// How long after its cause a line may get its time.
+const LOG_DELAY_MILLIS: i64 = 300;
 
 pub(super) struct Container<'a> {
     pod: &'a Pod<'a>,
@@ -93,21 +104,11 @@ impl Pod<'_> {
 
     /// The problems of a pod whose containers all run and are ready.
     pub(super) fn impaired_containers(&self) -> Vec<Problem> {
-        let running = self.containers().filter(|container| container.running_since().is_some());
-        running.flat_map(|container| container.impaired()).chain(self.denied()).collect()
+        self.running().flat_map(|container| container.impaired()).chain(self.denied()).collect()
     }
 
-    /// Explains `symptom`, a failure that clients see although the pod is ready.
-    pub(super) fn misbehaving(&self, symptom: Problem) -> Problem {
-        let running = self.containers().filter(|container| container.running_since().is_some());
-        let all = running.map(|container| (container.output(Run::LastMinute), container));
-        // The first container is usually the application.
-        let Some((output, container)) = all.min_by_key(|(output, _)| !output.has_error()) else {
-            return symptom;
-        };
-        let cause = container.explain(&output).or_else(|| container.limited());
-        let local = || self.containers().find_map(|container| container.local_address());
-        conclude(symptom, cause.or_else(|| container.changed()).or_else(local), &output)
+    fn running(&self) -> impl Iterator<Item = Container<'_>> {
+        self.containers().filter(|container| container.running_since().is_some())
     }
 
     /// A pod that is meant to end, in which a helper outlives the first container.
@@ -205,8 +206,9 @@ impl Container<'_> {
     /// Its output, without the errors that a ready pod of another version prints too.
     fn output(&self, run: Run) -> Output {
         let Pod { rules, object, source, .. } = self.pod;
+        let is_of_failure = matches!(run, Run::Newest | Run::Previous);
         let Some(output) = rules.output(object, self.name, run) else {
-            if run != Run::LastMinute {
+            if is_of_failure {
                 rules.unchecked(format!(
                     "the output of pod {}, which did not arrive or which you may not read",
                     self.pod.name()
@@ -219,12 +221,44 @@ impl Container<'_> {
                 && other.pod().is_some_and(|view| view.ready)
                 && !are_siblings(other, object)
         };
-        let is_compared = output.has_error() && run != Run::LastMinute;
+        let is_compared = output.has_error() && is_of_failure;
         let former = is_compared.then(|| owners::pods(rules.state, source).into_iter().find(works));
         match former.flatten().and_then(|pod| rules.output(pod, self.name, Run::Newest)) {
             Some(working) => output.without(&working),
             None => output,
         }
+    }
+
+    /// The end of its output, without what it has printed while it or its servers were starting.
+    fn recent_output(&self) -> Output {
+        let Pod { rules, object, .. } = self.pod;
+        let pods = self.servers().into_iter().chain([*object]);
+        let settled =
+            pods.filter_map(|pod| pod.pod()?.ready_since).max().map(|at| at.after(SETTLING));
+        let since = settled.unwrap_or(rules.now).min(rules.now.before(RECENT.0));
+        self.output(Run::Since(since.max(rules.now.before(RECENT.1))))
+    }
+
+    /// Whether it prints an error during its probe's command, and not between two of them.
+    fn is_provoked_by_probe(&self, output: &Output) -> bool {
+        let facts = self.environment().started_with.as_ref();
+        let Some(&[earlier, last]) = facts.map(|facts| &facts.commands[..]) else {
+            return false;
+        };
+        let has_it =
+            |from, until| self.output(Run::During(Span { from, until })).has_last_error_of(output);
+        let is_during = has_it(earlier.from, earlier.until + LOG_DELAY_MILLIS);
+        !has_it(earlier.until + LOG_DELAY_MILLIS, last.from) && is_during
+    }
+
+    /// Whether it has stopped complaining about a connection within the cluster. Programs seldom say that they have one again.
+    fn has_reconnected(&self, output: &Output) -> bool {
+        let is_inside = !output.has_error() || !self.quoted_services(output).is_empty();
+        let now = self.pod.rules.now;
+        let last_minute = Run::During(Span { from: now.before(RECENT.0).0, until: now.0 });
+        output.has(Complaint::NoConnection)
+            && is_inside
+            && !self.output(last_minute).has_last_error_of(output)
     }
 
     /// What its last failed probe or hook has printed, for a user who may read its log.
@@ -271,10 +305,6 @@ impl Container<'_> {
         }
     }
 
-    fn logs_command(&self) -> String {
-        format!("{} -c {}", command("logs", self.pod.object.key()), self.name)
-    }
-
     /// What explains the last error: a fact, or else a guess.
     fn explain(&self, output: &Output) -> Option<Problem> {
         // Asks for the container's facts in the same round as for its output.
@@ -309,7 +339,7 @@ impl Container<'_> {
 
     /// The problems of a container that is ready. Its errors are one only with an observed cause.
     fn impaired(&self) -> Vec<Problem> {
-        let output = self.output(Run::LastMinute).persistent();
+        let output = self.recent_output().persistent();
         let cause = self.observed_cause(&output);
         let cause = cause.map(|mut problem| {
             problem.severity = problem.severity.min(skiff_api::finding::Severity::Warning);
@@ -318,13 +348,26 @@ impl Container<'_> {
         let is_stuck = output.has_error()
             || output.has(Complaint::NoConnection)
             || output.has(Complaint::Login);
-        if let Some(error) = output.quote.first()
-            && is_stuck
+        if is_stuck
             && cause.is_none()
+            && !self.is_provoked_by_probe(&output)
+            && !self.has_reconnected(&output)
         {
-            self.pod.rules.note_repeated_error(self.pod.source, error);
+            let mut problem = self.at(Cause::RepeatedError, "", "keeps printing an error");
+            problem.grade = Grade::Quoted;
+            let symptom = Finding {
+                evidence: String::new(),
+                since: None,
+                ..self.symptom(Cause::RepeatedError, "")
+            };
+            self.pod.rules.suspect(with_output(problem, &output).causing(symptom));
         }
-        let found = [self.limited(), self.stale(), cause.or_else(|| self.broken_address_in_use())];
+        // Its owner has chosen the limit, and nobody is known to suffer.
+        let limited = self.limited(None).map(|problem| {
+            let is_intended = problem.cause == Cause::CpuThrottled;
+            problem.info_if(is_intended)
+        });
+        let found = [limited, self.stale(), cause.or_else(|| self.broken_address_in_use())];
         found.into_iter().flatten().collect()
     }
 }

@@ -85,7 +85,8 @@ impl Classifier<'_> {
     }
 
     pub(super) fn output(&self, pod: &Object, container: &str, run: Run) -> Option<Output> {
-        let is_wanted = self.purpose != Purpose::Forecast || run != Run::LastMinute;
+        let is_wanted =
+            self.purpose != Purpose::Forecast || matches!(run, Run::Newest | Run::Previous);
         if !is_wanted || !self.viewer.may("get", pod.key(), "log") {
             return None;
         }

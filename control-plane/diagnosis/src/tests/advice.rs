@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::finding::{Cause, Severity};
-use skiff_api::observation::{RouteFailures, RouteFault};
 use skiff_engine::object::owners;
 use skiff_engine::policy::release::{COMPOSE_PROJECT, LABEL, Outcome, Record, Release, Source};
 
@@ -81,7 +80,13 @@ fn run(world: &mut World, log: &str) {
         &pod(world).key().name,
         json!({"status": {"containerStatuses": [container]}}),
     );
-    print(world, Run::LastMinute, log);
+    print(world, Run::Since(world.context().now), log);
+}
+
+/// The record of a route whose requests were all bad.
+fn record(count: u32, fault: Value) -> Value {
+    json!({"namespace": "d", "ingress": "web", "service": "web", "requests": count, "failures": count,
+        "successesSince": 0, "last": fault, "lastMillisAgo": 0})
 }
 
 fn ask(world: &World, (kind, name): (Kind, &str)) -> Explanation {
@@ -101,8 +106,8 @@ fn one_crash_is_one_finding_with_the_programs_error_and_the_way_back() {
     crash(&mut world, "Error", ERROR);
     for object in QUESTIONS {
         let problem = first(&world, object);
-        assert_eq!((problem.grade, problem.lead()[0].1), (Grade::Quoted, ERROR), "{object:?}");
-        assert!(problem.summary.ends_with("It runs release 2."), "{problem:?}");
+        assert_eq!((problem.grade, problem.lead()[1].1), (Grade::Quoted, ERROR), "{object:?}");
+        assert!(problem.release.as_ref().unwrap().starts_with("2, "), "{problem:?}");
         assert!(problem.fix.ends_with("skiff rollback -p shop -n d"), "{problem:?}");
     }
     let report = status::survey(world.context(), None);
@@ -112,7 +117,8 @@ fn one_crash_is_one_finding_with_the_programs_error_and_the_way_back() {
         (Cause::CrashLoop, Severity::Critical)
     );
     assert_eq!(entry.effects.len(), 2);
-    assert!(!json!(report).to_string().contains("stripe"));
+    assert_eq!(entry.details, [format!("It says: {ERROR}")]);
+    assert!(!json!(entry.finding).to_string().contains("stripe"));
 }
 
 #[test]
@@ -131,17 +137,7 @@ fn a_route_that_rejects_all_requests_is_a_problem_of_each_of_its_parts() {
     for (code, grade) in [(400, Grade::Quoted), (301, Grade::Observed)] {
         let mut world = project();
         run(&mut world, "ERROR Invalid HTTP_HOST header");
-        let record = RouteFailures {
-            namespace: "d".into(),
-            ingress: "web".into(),
-            service: "web".into(),
-            requests: 9,
-            failures: 9,
-            successes_since: 0,
-            last: RouteFault::Status(code),
-            last_millis_ago: 0,
-            endpoint: None,
-        };
+        let record = serde_json::from_value(record(9, json!({"Status": code}))).unwrap();
         world.recording.observed.route_failures.push(("n1".into(), record));
         for object in QUESTIONS {
             let problem = first(&world, object);
@@ -151,16 +147,81 @@ fn a_route_that_rejects_all_requests_is_a_problem_of_each_of_its_parts() {
 }
 
 #[test]
-fn a_repeated_error_is_quoted_unless_a_gateway_sees_the_program_work() {
+fn a_repeated_error_is_no_alarm_and_not_healthy() {
     let mut world = project();
     run(&mut world, "1 ERROR no such queue\n2 ERROR no such queue\n");
-    let is_quoted =
-        |world: &World| ask(world, QUESTIONS[0]).unchecked.concat().contains("no such queue");
-    assert!(!is_quoted(&world));
-    world.apply(Kind::Ingress, "web", Value::Null);
-    assert!(is_quoted(&world));
-    assert_eq!(ask(&world, QUESTIONS[0]).verdict, Verdict::Unverified);
-    assert!(!json!(status::survey(world.context(), None)).to_string().contains("no such queue"));
+    let found = ask(&world, QUESTIONS[0]);
+    assert!(found.healthy && found.verdict == Verdict::Unverified);
+    assert!(found.unchecked.concat().contains("no such queue"));
+    let report = status::survey(world.context(), None);
+    assert!(report.healthy && report.verdict == Verdict::Unverified);
+    assert_eq!(report.findings[0].details, ["It says: 2 ERROR no such queue"]);
+}
+
+/// Gives the route a page whose last bad request took four seconds, ten minutes ago.
+fn trouble(world: &mut World, change: Value) {
+    let until = world.context().now.0 - 600_000;
+    let page = json!({"path": "GET /report", "lastMillisAgo": 600_000, "lastSpan": {"from": until - 4000, "until": until}});
+    let page = merged(merged(record(3, json!({"Status": 500})), page), change);
+    let route = json!({"namespace": "d", "ingress": "web", "service": "web", "troubles": [page]});
+    world.recording.observed.route_requests = vec![serde_json::from_value(route).unwrap()];
+}
+
+#[test]
+fn a_page_fails_until_it_succeeds_or_another_service_starts() {
+    for (name, change, expected) in [
+        ("three failures", json!({}), Verdict::Unhealthy),
+        ("one", json!({"requests": 1, "failures": 1}), Verdict::Unverified),
+        ("then a success", json!({"requests": 4, "successesSince": 1}), Verdict::Unhealthy),
+        ("then three", json!({"requests": 6, "successesSince": 3}), Verdict::Healthy),
+        ("every fourth", json!({"requests": 20, "successesSince": 8}), Verdict::Unhealthy),
+    ] {
+        let mut world = project();
+        run(&mut world, "");
+        trouble(&mut world, change);
+        let found = ask(&world, QUESTIONS[3]);
+        let verdict = if found.healthy && found.suspicions.is_empty() {
+            Verdict::Healthy
+        } else {
+            found.verdict
+        };
+        assert_eq!(verdict, expected, "{name}: {found:?}");
+        let report = status::survey(world.context(), None);
+        assert_eq!(report.healthy, found.healthy, "{name}");
+        assert!(report.findings.iter().all(|entry| !entry.is_alert()), "{name}");
+        let polled =
+            Question { object: key(Kind::Ingress, "web"), client: None, includes_routes: false };
+        assert!(why::explain(world.context(), &polled).healthy, "{name}");
+        world.apply(Kind::Deployment, "db", own(workload("db", 1, json!({}))));
+        assert!(ask(&world, QUESTIONS[3]).healthy, "{name}");
+    }
+}
+
+#[test]
+fn a_slow_page_is_explained_by_what_its_pod_did_meanwhile() {
+    let outside = json!({"server": "203.0.113.9:443", "busyMillis": 4000, "waitedMillis": 3900, "isUnconnected": true});
+    let queue = merged(outside.clone(), json!({"waitedMillis": 30_000}));
+    for (activity, words, is_alarm) in [
+        (json!({"calls": [outside]}), "web waits 3.9 s for a connection to 203.0.113.9:443.", true),
+        (json!({"cpuMillis": 3000}), "web is busy computing.", true),
+        (json!({"cpuMillis": 400, "throttledMillis": {"c": 3800}}), "throttled", true),
+        (json!({"queuedMillis": 3000}), "web has no worker free", true),
+        (json!({"calls": [queue]}), "web neither computes", false),
+    ] {
+        let mut world = project();
+        run(&mut world, "");
+        trouble(&mut world, json!({"last": "Slow"}));
+        let uid = pod(&world).meta().uid.as_str().to_owned();
+        world
+            .recording
+            .observed
+            .activity
+            .insert(uid, vec![serde_json::from_value(activity).unwrap()]);
+        let found = ask(&world, QUESTIONS[3]);
+        let problem = found.problems.first().or(found.suspicions.first()).unwrap();
+        assert!(problem.summary.contains(words), "{}", problem.summary);
+        assert_eq!(!found.healthy, is_alarm, "{words}");
+    }
 }
 
 #[test]

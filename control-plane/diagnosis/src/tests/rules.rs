@@ -244,7 +244,8 @@ fn a_route_fails_while_enough_recent_requests_do() {
             false,
         ),
         ("recovered", json!({"successesSince": 8}), false),
-        ("long ago", json!({"lastMillisAgo": 200_000}), false),
+        ("checked since", json!({"lastMillisAgo": 200_000}), false),
+        ("long ago", json!({"last": {"Status": 500}, "lastMillisAgo": 86_400_000}), true),
     ] {
         world.recording.observed.route_failures =
             vec![("n1".into(), serde_json::from_value(merged(all.clone(), change)).unwrap())];

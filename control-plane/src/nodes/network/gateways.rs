@@ -16,7 +16,9 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use bytes::Bytes;
 use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, Told};
-use skiff_api::observation::{ROUTE_FAILURES_MAX, Responses, RouteFailures, SERVICES_COUNTED_MAX};
+use skiff_api::observation::{
+    ROUTE_FAILURES_MAX, Responses, RouteFailures, RouteRequests, SERVICES_COUNTED_MAX, SLOW,
+};
 use skiff_api::usage::{Duties, Traffics};
 use skiff_api::{Key, Kind};
 use skiff_engine::State;
@@ -49,6 +51,8 @@ struct GatewayRegistry {
     duties: Option<Duties>,
     /// Notified when a gateway reports that it is holding a request.
     held: Arc<Notify>,
+    /// Notified when a gateway reports a request that has just been slow.
+    slow: Arc<Notify>,
     /// The responses since [`Gateways::take_totals`].
     totals: Totals,
 }
@@ -60,6 +64,7 @@ type Totals = BTreeMap<Option<Key>, Responses>;
 #[derive(Default)]
 struct Details {
     failures: Vec<RouteFailures>,
+    requests: Vec<RouteRequests>,
     services: Totals,
 }
 
@@ -68,6 +73,7 @@ struct Last {
     gateway: Gateway,
     traffic: Traffics,
     failures: Vec<RouteFailures>,
+    requests: Vec<RouteRequests>,
     at: Instant,
     /// Number of reports received from this gateway.
     reports: u64,
@@ -151,10 +157,10 @@ impl Details {
         #[serde(default)]
         struct Part {
             failures: Vec<serde_json::Value>,
+            requests: Vec<serde_json::Value>,
             services: BTreeMap<String, Responses>,
         }
         let part: Part = serde_json::from_slice(body).unwrap_or_default();
-        let failures = part.failures.into_iter().take(ROUTE_FAILURES_MAX);
         let services = part.services.into_iter().take(SERVICES_COUNTED_MAX);
         let existing = services.filter_map(|(name, counted)| {
             let (namespace, name) = name.split_once('/')?;
@@ -162,10 +168,23 @@ impl Details {
             Some((Some(service.key().clone()), counted))
         });
         Self {
-            failures: failures.filter_map(|record| serde_json::from_value(record).ok()).collect(),
+            failures: readable(part.failures),
+            requests: readable(part.requests),
             services: existing.collect(),
         }
     }
+}
+
+fn readable<T: serde::de::DeserializeOwned>(records: Vec<serde_json::Value>) -> Vec<T> {
+    let records = records.into_iter().take(ROUTE_FAILURES_MAX);
+    records.filter_map(|record| serde_json::from_value(record).ok()).collect()
+}
+
+/// Whether a record is about a request that has just been slow, or has timed out.
+pub(crate) fn is_being_slow(record: &RouteFailures) -> bool {
+    let took = record.last_span.map_or(0, |span| span.until.saturating_sub(span.from));
+    Duration::from_millis(took.unsigned_abs()) >= SLOW
+        && Duration::from_millis(record.last_millis_ago) < REPORT_EXPIRY
 }
 
 async fn list(Shared((store, gateways, _)): Shared<Parts>) -> Response {
@@ -207,6 +226,26 @@ impl Gateways {
         found
     }
 
+    /// The latest requests of the routes at the active gateways.
+    pub(crate) fn requests(&self) -> Vec<RouteRequests> {
+        let registry = self.lock();
+        let latest = registry.latest.values().filter(|last| last.at.elapsed() < REPORT_EXPIRY);
+        let mut merged = BTreeMap::<_, RouteRequests>::new();
+        for route in latest.flat_map(|last| &last.requests) {
+            merged
+                .entry((&route.namespace, &route.ingress, &route.service))
+                .and_modify(|sum| sum.merge(route.clone()))
+                .or_insert_with(|| route.clone());
+        }
+        merged.into_values().collect()
+    }
+
+    /// Waits until a gateway reports a request that [`is_being_slow`].
+    pub(crate) async fn slow(&self) {
+        let slow = Arc::clone(&self.lock().slow);
+        slow.notified().await;
+    }
+
     /// The addresses and ports at which clients reach the active gateways.
     pub(crate) fn reached(&self, state: &State, now: Instant) -> GatewayAddresses {
         let mut reached = GatewayAddresses::new();
@@ -245,11 +284,15 @@ impl Gateways {
         if traffic.0.values().any(|traffic| traffic.is_held) {
             registry.held.notify_one();
         }
+        if details.requests.iter().flat_map(|route| &route.troubles).any(is_being_slow) {
+            registry.slow.notify_one();
+        }
         let before = registry.latest.get(&named).map_or(0, |last| last.reports);
         let last = Last {
             gateway,
             traffic,
             failures: details.failures,
+            requests: details.requests,
             at: now,
             reports: before + 1,
             totals,

@@ -216,7 +216,8 @@ pub enum Cause {
     SharedMemoryFull,
     /// Another process listens on a container's port.
     PortConflict,
-    /// A container that is meant to keep running reaches its CPU limit in 75% of the periods. Severity: warning.
+    /// A container that is meant to keep running reaches its CPU limit in 75% of the periods. It is a warning only if requests
+    /// are slow or fail, or if a probe fails. Severity: warning, info.
     CpuThrottled,
     /// The API denies a pod's request, or the pod has no token.
     ServiceAccountDenied,
@@ -341,6 +342,15 @@ pub enum Cause {
     DailyPointFailed,
     /// Data in a namespace has had no [backup](backup.md#data-without-a-backup) off its machine for a week. Severity: warning.
     NotBackedUp,
+    /// The requests for [some pages](monitoring.md#slow-and-partial-failures) of a route fail. It is no alert. Severity: warning.
+    PagesFailing,
+    /// A route's requests [take a second or more](monitoring.md#slow-and-partial-failures). It is no alert, and an info if one
+    /// page is slow in a service that waits for nothing that Skiff can see, as a long poll is. Severity: warning, info.
+    RouteSlow,
+    /// A running program keeps printing an error, which may be harmless. Severity: info.
+    RepeatedError,
+    /// A Compose service without a route, a port or a health check exits with 0, and is started again. Severity: info.
+    RunsRepeatedly,
     /// A cause that a newer version of Skiff has added.
     #[serde(other)]
     Unknown = 136,

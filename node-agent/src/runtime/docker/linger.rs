@@ -12,7 +12,6 @@ use skiff_network::linger::{Bridge, Linger};
 
 use super::DockerRuntime;
 use super::names::Identity;
-use crate::host::counters::is_in_container;
 use crate::runtime::{ObservedSandbox, SandboxId};
 
 /// The network namespaces of the running sandboxes.
@@ -57,9 +56,8 @@ fn open(container: &ContainerInspectResponse) -> Option<(SandboxId, OpenNamespac
         Identity::Container { sandbox, .. } => sandbox,
     };
     let pid = i32::try_from(container.state.as_ref()?.pid?).ok()?;
-    let file = File::open(format!("/proc/{pid}/ns/net")).ok()?;
-    let held = OpenNamespace { file, address, since: Instant::now() };
-    is_in_container(id, pid).then_some((sandbox, held))
+    let file = crate::host::sockets::namespace(id, pid)?;
+    Some((sandbox, OpenNamespace { file, address, since: Instant::now() }))
 }
 
 impl DockerRuntime {

@@ -181,7 +181,16 @@ impl Switch {
                 }
                 let is_stopped = view::replicas(live) == Some(0);
                 if workload.kind == Kind::Deployment && !is_stopped {
-                    actions.extend(self.doubt_about_answer(service, facts).map(Action::Tell));
+                    let doubt = self.doubt_about_answer(service, facts);
+                    let is_bad = matches!(doubt, Some(Progress::BadAnswer { .. }));
+                    actions.extend(doubt.map(Action::Tell));
+                    if is_bad || self.broken_before.contains(name) {
+                        actions.push(Action::Diagnose {
+                            service: name.clone(),
+                            subject: service.ingress().map(|wanted| wanted.key.clone()),
+                            is_about_new_pods: false,
+                        });
+                    }
                 }
                 let pods = facts.observed.pods(name).into_iter().cloned().collect();
                 running.push(Running { workload, pods, is_stopped });

@@ -82,7 +82,11 @@ impl Switch {
                 (None, _) | (_, Grade::NoAnswer) => None,
                 (Some(check), former) => Some(Check { former, ..check }),
             };
-            site.successor.is_some() || facts.route_problem(&site.ingress).is_none()
+            let is_failing = facts.route_problem(&site.ingress).is_some();
+            if is_failing || site.check.is_some() && site.former_grade() < Grade::NoPage {
+                self.broken_before.insert(name.clone());
+            }
+            site.successor.is_some() || !is_failing
         });
     }
 

@@ -1,6 +1,7 @@
 //! The case files that the gate leaves out, or those that `SKIFF_WHY_CASES` names, and failures of machines.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::json;
 use skiff_tests::cluster::{Cluster, free_address, text};
@@ -9,6 +10,7 @@ use skiff_tests::wait;
 
 use super::answer::{Answer, Checked, Mismatch, require};
 use super::objects::manifests;
+use super::projects::run_projects;
 use super::{GATE_FILES, LIMIT, run_cases};
 
 #[test]
@@ -19,6 +21,13 @@ fn further_failures_are_named_and_unusual_setups_pass() {
     };
     let only = std::env::var("SKIFF_WHY_ONLY").unwrap_or_default();
     run_cases(&files, |name| only.is_empty() || only.split(',').any(|part| part == name));
+}
+
+#[test]
+fn failures_of_projects_are_still_named_ten_minutes_later() {
+    let file = std::env::var("SKIFF_WHY_PROJECTS");
+    let file = file.as_deref().unwrap_or("tests/why/projects/programs.yaml");
+    run_projects(Path::new(file), Some(Duration::from_secs(600)));
 }
 
 fn other_files() -> Vec<PathBuf> {

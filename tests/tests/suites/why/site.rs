@@ -31,6 +31,11 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start() -> (Cluster, Self) {
+        Self::with_nodes(&[("main", "work"), ("second", "work"), ("spare", "reserve")])
+    }
+
+    /// Starts a node for each role and pool. That with the role `spare` is cordoned.
+    pub(super) fn with_nodes(nodes: &[(&str, &str)]) -> (Cluster, Self) {
         let http = free_address();
         let https = free_address();
         let mut cluster = Cluster::server_with(&[&format!("--gateway={http},{https}")]);
@@ -38,7 +43,7 @@ impl Site {
         // An image that the nodes have, and that cannot be pulled.
         cluster.docker.busybox_image("127.0.0.1:1/loaded:1");
         let resolv_conf = cluster.file("resolv.conf", &format!("nameserver {}\n", upstream_dns()));
-        for (role, pool) in [("main", "work"), ("second", "work"), ("spare", "reserve")] {
+        for (role, pool) in nodes {
             cluster.add_agent_with(
                 &format!("{}-{role}", cluster.prefix),
                 &[
@@ -48,7 +53,7 @@ impl Site {
                 ],
             );
         }
-        cluster.wait_for_nodes(3);
+        cluster.wait_for_nodes(nodes.len());
         let spare = format!("{}-spare", cluster.prefix);
         cluster.skiff(&format!("cordon {spare}")).ok();
         let node = cluster.api().get(&format!("/api/v1/nodes/{spare}"));
@@ -84,6 +89,21 @@ impl Site {
         let path = self.directory.join(name);
         std::fs::write(&path, content).expect("write a file");
         path
+    }
+
+    /// A new directory for a project.
+    pub(super) fn project_dir(&self, name: &str) -> PathBuf {
+        let path = self.directory.join(name);
+        std::fs::create_dir(&path).expect("create a directory");
+        path
+    }
+
+    /// Requests a URL once, as a patient visitor, and returns the status and the time.
+    pub(super) fn visit(&self, url: &str) -> String {
+        let mut curl = Command::new("curl");
+        curl.args(["-q", "-s", "-m", "15", "--noproxy", "*", "-o", "/dev/null"]);
+        curl.args(["-w", "%{http_code} in %{time_total} s"]);
+        run(curl.args(["--connect-to", &format!("::{}", self.http), url])).out
     }
 
     /// Requests a URL through the gateway, trusting `certificates`, and describes the last response.

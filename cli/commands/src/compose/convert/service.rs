@@ -5,6 +5,7 @@ use skiff_api::exclusive::EXCLUSIVE_VOLUMES;
 use skiff_engine::policy::anonymous::PREFIX;
 use skiff_node_contract::compose::{ANNOTATION, Options};
 use skiff_operations::release::view::{IMAGE_DIGEST, IMAGE_VOLUMES};
+use skiff_records::release::OTHER_KEYS;
 
 use super::anonymous::{self, Life};
 use super::build::ObjectBuilder;
@@ -169,6 +170,7 @@ pub(super) fn unit(
 ) -> (Vec<ConvertedService>, ConvertedService) {
     let name = draft.name.clone();
     let default_hostname = DefaultHostname::of(&draft, context);
+    let keys = other_keys(&draft.fields);
     let mode = NetworkMode::take(&mut draft.fields);
     let mut deploy = draft.fields.take_fields("deploy");
     let mut own = extension::take(&mut draft.fields, &extension::OF_SERVICE);
@@ -204,7 +206,8 @@ pub(super) fn unit(
     }
     finish(draft.fields, deploy);
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
-    let mut objects = vec![workload.object(&name, starts_first, ready_seconds, meta, pod)];
+    let keys = if context.target.is_up { keys.as_str() } else { "" };
+    let mut objects = vec![workload.object(&name, starts_first, ready_seconds, keys, meta, pod)];
     if !workload.is_scheduled() {
         objects.extend(shared.names.services(&name, &ports, workload.replicas, &shared.networks));
     }
@@ -219,6 +222,17 @@ pub(super) fn unit(
         precedes: None,
     };
     (hooks, unit)
+}
+
+/// The value of the annotation `compose.skiff.io/keys`, from which `skiff why` names the key to change.
+fn other_keys(service: &Fields<'_>) -> String {
+    let has = |key: &str| {
+        let mut steps = key.split('.');
+        let first = steps.next().and_then(|step| service.peek(step));
+        steps.fold(first, |value, step| value?.get(step)).is_some()
+    };
+    let is_used = |(usual, other): &&(&str, &str)| has(other) && (*usual == "image" || !has(usual));
+    OTHER_KEYS.iter().filter(is_used).map(|(_, other)| *other).collect::<Vec<_>>().join(",")
 }
 
 /// The objects that decide who reaches a service from outside the project.

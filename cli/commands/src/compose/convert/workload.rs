@@ -1,7 +1,9 @@
 //! Decides whether a service is a Deployment, a Pod or a CronJob, and builds that around its pod.
 
 use serde_json::{Value, json};
+use skiff_api::json::map_at;
 use skiff_api::replicas::UNTIL_SUCCESS;
+use skiff_records::release::KEYS;
 
 use super::build::ObjectBuilder;
 use super::item::Fields;
@@ -72,7 +74,9 @@ impl Workload {
             own.error("no service can depend on one with a schedule");
         }
         if schedule.is_some() && replicas.is_some() {
-            own.error("a service with a schedule has one pod for each run; remove its replicas");
+            own.error(
+                "a service with a schedule has one container for each run; remove its replicas",
+            );
         }
         Self { run, replicas, has_count, ends_with_success, must_complete, schedule }
     }
@@ -86,11 +90,13 @@ impl Workload {
         self.is_scheduled() || self.must_complete && self.run != RestartMode::Always
     }
 
+    /// `keys` is a Deployment's annotation [`KEYS`].
     pub(super) fn object(
         &self,
         name: &str,
         starts_first: bool,
         ready_seconds: Option<u32>,
+        keys: &str,
         mut meta: ObjectBuilder,
         pod: ObjectBuilder,
     ) -> Value {
@@ -103,7 +109,14 @@ impl Workload {
         let replicas = self.replicas.or(self.has_count.then_some(1));
         match self.run {
             RestartMode::Always => {
-                deployment(name, replicas, starts_first, ready_seconds, meta, pod)
+                let mut object = deployment(name, replicas, starts_first, ready_seconds, meta, pod);
+                if !keys.is_empty()
+                    && let Some(metadata) = object.get_mut("metadata")
+                    && let Some(annotations) = map_at(metadata, "annotations")
+                {
+                    annotations.insert(KEYS.to_owned(), keys.into());
+                }
+                object
             }
             RestartMode::UntilSuccess => one_off_pod(name, "OnFailure", meta, pod),
             RestartMode::Once => one_off_pod(name, "Never", meta, pod),

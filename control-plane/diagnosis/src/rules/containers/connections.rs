@@ -17,7 +17,7 @@ use crate::output::{Complaint, Output, is_host_character};
 use crate::problem::{Problem, edit};
 use crate::rules::Purpose;
 use crate::rules::network::Client;
-use crate::text::{listed, only};
+use crate::text::{command, listed, only};
 
 impl<'a> Container<'a> {
     /// Who else has the pod's address.
@@ -78,15 +78,58 @@ impl<'a> Container<'a> {
                 .and_then(|address| address.port);
         }
         if named.is_empty() {
-            named.extend(quoted.into_iter().filter(
-                |address| match self.destination(&address.host) {
+            named.extend(quoted.iter().cloned().filter(|address| {
+                match self.destination(&address.host) {
                     Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
                     Destination::Missing(_) => address.host.contains(".svc"),
                     Destination::Outside => address.host.parse::<Ipv4Addr>().is_ok(),
-                },
-            ));
+                }
+            }));
+        }
+        if named.is_empty() {
+            let services = self.quoted_services(output).into_iter();
+            named.extend(services.map(|service| Address::logged(&service.key().name, None)));
         }
         named
+    }
+
+    /// The Services of other pods in its namespace that an error names, or whose addresses it has.
+    pub(super) fn quoted_services(&self, output: &Output) -> Vec<&'a Object> {
+        let object = self.pod.object;
+        let mut all = self.pod.rules.list(Kind::Service, &object.key().namespace);
+        all.retain(|service| {
+            service.service().is_some_and(|view| {
+                let mut ips = view.cluster_ips.iter();
+                !view.selects(&object.meta().labels)
+                    && (output.names(&service.key().name)
+                        || ips.any(|ip| output.names(&ip.to_string())))
+            })
+        });
+        all
+    }
+
+    /// An address in the range of the services that none has now, and the name in the settings that has led to it.
+    fn former_address(&self, address: &Address) -> Option<Problem> {
+        let ip: Ipv4Addr = address.host.parse().ok()?;
+        let is_near = |other: &std::net::IpAddr| matches!(other, std::net::IpAddr::V4(other) if other.octets()[..2] == ip.octets()[..2]);
+        let services = self.pod.rules.list(Kind::Service, &self.pod.object.key().namespace);
+        services
+            .iter()
+            .filter_map(|service| service.service())
+            .find(|view| view.cluster_ips.iter().any(is_near))?;
+        let mut all = self.environment().addresses();
+        all.retain(|own| own.port == address.port && own.host.parse::<Ipv4Addr>().is_err());
+        let own = only(all.iter().filter(|own| {
+            !matches!(self.destination(&own.host), Destination::Loopback | Destination::Outside)
+        }))?;
+        self.unreachable(own).or_else(|| {
+            let what = format!(
+                "connects to {ip}, which no service has now. It keeps an address that {} has had",
+                own.host
+            );
+            let advice = command("rollout restart", self.pod.source.key());
+            Some(self.at(Cause::StaleConfiguration, "", &what).fix(advice))
+        })
     }
 
     /// The problem of any existing Service that the container is configured to use.
@@ -187,7 +230,7 @@ impl<'a> Container<'a> {
             Destination::Missing(key) => Some(self.missing_service(address, &key)),
             Destination::Peer(name, service) => self.peer(address, &name, service),
             Destination::Loopback => self.loopback(address),
-            Destination::Outside => self.outside(address),
+            Destination::Outside => self.former_address(address).or_else(|| self.outside(address)),
         }
     }
 

@@ -61,12 +61,18 @@ impl Container<'_> {
         }
         let output = self.output(run).ended();
         let restarts = self.status.restart_count();
-        let problem = with_output(self.cause_of(exit, &output), &output);
+        let problem = self.with_limits(with_output(self.cause_of(exit, &output), &output));
         let mut problem = problem.seen(format!(
             "Container {} of pod {} exited with code {code}. Restarts: {restarts}.",
             self.name,
             self.pod.name()
         ));
+        if code == 0 && !output.has_error() && self.runs_in_batches() {
+            problem.summary =
+                self.sentence("exits with 0 and is started again, as its `restart` asks");
+            problem.cause = Cause::RunsRepeatedly;
+            return Some(problem.info().fix(""));
+        }
         let symptom = if is_oom {
             self.symptom(Cause::OutOfMemory, &format!("was OOM-killed. Restarts: {restarts}."))
         } else if is_final {
@@ -81,6 +87,16 @@ impl Container<'_> {
         Some(
             problem.causing(Finding { since: Some(self.failing_since(exit).rfc3339()), ..symptom }),
         )
+    }
+
+    /// Whether it is a Compose service that nothing needs to be running: no route, check, port or failing client.
+    fn runs_in_batches(&self) -> bool {
+        let super::Pod { rules, object, source, .. } = self.pod;
+        object.meta().labels.get(MEMBER_OF).is_some()
+            && !self.spec.has_readiness_probe()
+            && !self.spec.has_ports()
+            && !rules.is_routed(source)
+            && !rules.has_client()
     }
 
     /// Whether the container keeps exiting. This stays true during its short runs, so that the problem does not flap.
@@ -136,7 +152,8 @@ impl Container<'_> {
         let finished = exit.finished_at().unwrap_or(created);
         let restarts = u32::try_from(self.status.restart_count()).unwrap_or(0);
         let explained = (duration_of(exit) + BACKOFF_MAX).saturating_mul(restarts);
-        if self.is_looping(exit) && finished.since(created) <= explained {
+        let has_worked = duration_of(exit) >= STABLE_MIN;
+        if self.is_looping(exit) && !has_worked && finished.since(created) <= explained {
             created
         } else {
             finished
@@ -159,7 +176,7 @@ impl Container<'_> {
         })
     }
 
-    fn cause_of(&self, exit: &ContainerStateTerminated, output: &Output) -> Problem {
+    pub(super) fn cause_of(&self, exit: &ContainerStateTerminated, output: &Output) -> Problem {
         let code = exit.exit_code();
         if exit.reason() == "OOMKilled" {
             self.out_of_memory("was killed, because it needs more than")
@@ -180,7 +197,9 @@ impl Container<'_> {
             let cause = cause
                 .or_else(|| self.shell_mistake())
                 .or_else(|| self.silent_mistake(output))
-                .or_else(|| self.changed())
+                .or_else(
+                    || if duration_of(exit) < STABLE_MIN { self.changed() } else { self.stale() },
+                )
                 .or_else(|| self.local_address());
             let mut problem = conclude(self.crash(code), cause, output);
             // That it has finished says more than an error that it has got past.
@@ -198,14 +217,14 @@ impl Container<'_> {
     }
 
     fn crash(&self, code: i64) -> Problem {
-        let problem = match code {
+        match code {
             0 => {
                 let problem = self.at(
                     Cause::CrashLoop,
                     "/command",
                     "finishes with code 0, but is expected to keep running",
                 );
-                return problem.fix("Run its program in the foreground. For work that ends, use a Job or an init container.");
+                problem.fix("Run its program in the foreground. For work that ends, use a Job or an init container.")
             }
             _ if self.is_init => {
                 self.at(Cause::InitContainerFailing, "", "fails, so the pod cannot start")
@@ -220,10 +239,6 @@ impl Container<'_> {
             ),
             139 => self.at(Cause::CrashLoop, "", "keeps exiting by the signal SIGSEGV"),
             _ => self.at(Cause::CrashLoop, "", "keeps exiting"),
-        };
-        problem.fix(format!(
-            "Correct the error in its output. To read all of it: {}",
-            self.logs_command()
-        ))
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Rules about a container's limits on memory, CPU and disk space.
 
-use skiff_api::finding::Cause;
+use skiff_api::finding::{Cause, Finding};
 use skiff_api::json::{at, text};
+use skiff_api::observation::Span;
 use skiff_api::quantity;
 use skiff_objects::Volume;
 
@@ -10,6 +11,7 @@ use crate::environment::{Backing, Mount};
 use crate::output::{Complaint, Output, paths};
 use crate::problem::{Problem, edit};
 use crate::rules::claims::enlargement;
+use crate::text::{listed, only};
 use skiff_api::quantity::size;
 
 const MEMORY: &str = "/resources/limits/memory";
@@ -17,24 +19,25 @@ const CPU: &str = "/resources/limits/cpu";
 const SHARED_MEMORY: &str = "/dev/shm";
 /// The share of the time from which throttling is a problem.
 const THROTTLED_PERCENT: u8 = 75;
+/// A node looks for killed processes every ten seconds.
+const KILL_NOTICED_MILLIS: i64 = 12_000;
+/// With less free space, a volume explains any error. Programs have many words for a failed write.
+const FREE_BYTES_MIN: u64 = 128 << 10;
 
 impl Container<'_> {
-    /// A running container that its node has seen reach a limit.
-    pub(super) fn limited(&self) -> Option<Problem> {
+    /// A running container that its node has seen reach a limit, lately or during `span`.
+    pub(super) fn limited(&self, span: Option<Span>) -> Option<Problem> {
         let pod = self.pod;
         let health = pod.rules.node_health(pod.object.pod()?.node.as_ref()?)?;
         let own = health.limited.iter().find(|limited| {
             limited.pod == pod.object.meta().uid.as_str() && limited.container == self.name
         })?;
-        if own.oom_kills > 0 {
-            let what = format!(
-                "has lost {} process(es) to the OOM killer in the last five minutes.",
-                own.oom_kills
-            );
-            let symptom = skiff_api::finding::Finding {
-                since: None,
-                ..self.symptom(Cause::OutOfMemory, &what)
-            };
+        let was_killed_then = span.zip(own.oom_killed_millis).is_some_and(|(span, noticed)| {
+            (span.from..span.until + KILL_NOTICED_MILLIS).contains(&noticed)
+        });
+        if own.oom_kills > 0 || was_killed_then {
+            let what = "has lost a process to the OOM killer.";
+            let symptom = Finding { since: None, ..self.symptom(Cause::OutOfMemory, what) };
             let problem =
                 self.out_of_memory("keeps running, but a process in it was killed for exceeding");
             return Some(problem.seen(&symptom.evidence).causing(symptom));
@@ -45,21 +48,43 @@ impl Container<'_> {
         {
             return None;
         }
+        Some(self.throttled().seen(format!(
+            "Pod {} has reached the limit in {}% of the recent periods.",
+            pod.name(),
+            own.throttled_percent
+        )))
+    }
+
+    /// Adds its limits, and the free space of its volumes.
+    pub(super) fn with_limits(&self, mut problem: Problem) -> Problem {
+        let limits = [("memory", MEMORY), ("CPU", CPU)]
+            .into_iter()
+            .filter_map(|(name, field)| Some(format!("{name} {}", at(self.spec, field).as_str()?)));
+        let environment = self.environment();
+        let volumes = environment.mounts.iter().filter_map(|mount| {
+            let usage = environment.started_with.as_ref()?.volumes.get(&mount.name)?;
+            let [free, total] = [usage.available_bytes, usage.capacity_bytes].map(size);
+            Some(format!("{} has {free} of {total} free", mount.path))
+        });
+        let all: Vec<_> = limits.chain(volumes).collect();
+        if !all.is_empty() && problem.sources.contains(self.pod.source.key()) {
+            problem.limits = Some(listed(all));
+        }
+        problem
+    }
+
+    pub(super) fn throttled(&self) -> Problem {
+        let pod = self.pod;
         let limit = text(self.spec, CPU);
         let raised = quantity::millicores(limit)
             .ok()
             .map(|old| quantity::format_millicores(old.saturating_mul(4)));
         let problem =
             self.at(Cause::CpuThrottled, CPU, &format!("is throttled by its CPU limit of {limit}"));
-        let problem = problem.seen(format!(
-            "Pod {} has reached the limit in {}% of the recent periods.",
-            pod.name(),
-            own.throttled_percent
-        ));
         let problem = problem
             .seen_all(pod.defaulted(&self.field(CPU)))
             .fix(pod.advise("Raise or remove the limit"));
-        Some(problem.or_try(raised.and_then(|limit| self.set(CPU, limit).untestable())))
+        problem.or_try(raised.and_then(|limit| self.set(CPU, limit).untestable()))
     }
 
     /// `what` is followed by "its memory limit".
@@ -111,17 +136,30 @@ impl Container<'_> {
             .or_try(pod.enlarge(&self.field(MEMORY), 2).filter(|_| !is_tiny))
     }
 
-    /// Blames a volume only if the path lies in it, or if it is measured as full.
+    /// Blames a volume if the path lies in it, if it is measured as full, or if it is the only one.
     pub(super) fn full_volume(&self, output: &Output) -> Option<Problem> {
-        let line = output.about(Complaint::NoSpace)?;
         let environment = self.environment();
         let mut mounts = environment.mounts.iter();
+        let filled = |mount| self.filled(mount).seen_all(self.shortage(mount));
+        let Some(line) = output.about(Complaint::NoSpace) else {
+            let volumes = &environment.started_with.as_ref()?.volumes;
+            let is_full = |mount: &&Mount| {
+                volumes.get(&mount.name).is_some_and(|usage| usage.available_bytes < FREE_BYTES_MIN)
+            };
+            return mounts.find(|mount| output.has_error() && is_full(mount)).map(filled);
+        };
         let named = paths(line).find_map(|path| environment.mount_of(path));
         if let Some(mount) = named.or_else(|| mounts.find(|mount| self.shortage(mount).is_some())) {
-            return Some(self.filled(mount).seen_all(self.shortage(mount)));
+            return Some(filled(mount));
         }
         let mut words = environment.arguments.iter().map(|(word, _)| word.as_str()).chain([line]);
-        words.find(|word| word.contains(SHARED_MEMORY) || word.contains("shared memory"))?;
+        if !words.any(|word| word.contains(SHARED_MEMORY) || word.contains("shared memory")) {
+            // A program frees what it could not finish, and names files relative to its data.
+            let is_writable =
+                |mount: &&Mount| matches!(mount.backing, Backing::Claim(_) | Backing::EmptyDir);
+            let mount = only(environment.mounts.iter().filter(is_writable));
+            return if paths(line).next().is_none() { mount.map(filled) } else { None };
+        }
         let problem = self.at(
             Cause::SharedMemoryFull,
             "/volumeMounts",
@@ -153,8 +191,7 @@ impl Container<'_> {
         let limit = format!("{}/emptyDir/sizeLimit", mount.volume);
         match &mount.backing {
             Backing::Claim(key) => {
-                let advice =
-                    edit("Enlarge the claim, or free space on the node of a local volume", key);
+                let advice = edit("Enlarge it, or free space on the node of a local volume", key);
                 let repair = pod.rules.get(key).and_then(|claim| enlargement(claim).untestable());
                 Problem::new(Cause::VolumeFull, key, "spec.resources.requests.storage", summary)
                     .fix(advice)

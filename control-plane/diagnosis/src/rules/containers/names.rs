@@ -34,9 +34,18 @@ impl<'a> Container<'a> {
             return if ip == std::net::Ipv4Addr::LOCALHOST {
                 Destination::Loopback
             } else {
+                let pods = rules.list(Kind::Pod, own);
+                let is_running = |pod: &&Object| {
+                    pod.pod().is_some_and(|view| view.ip == Some(ip) && !view.phase.is_terminal())
+                };
+                let pod = pods.into_iter().find(is_running);
                 services
                     .find(|service| {
-                        service.service().is_some_and(|view| view.cluster_ips.contains(&ip))
+                        service.service().is_some_and(|view| {
+                            view.cluster_ips.contains(&ip)
+                                || (*service.key().namespace == *own
+                                    && pod.is_some_and(|pod| view.selects(&pod.meta().labels)))
+                        })
                     })
                     .map_or(Destination::Outside, Destination::Service)
             };

@@ -194,7 +194,8 @@ impl Container<'_> {
             _ if working > 0 => probe.beside_working(working),
             Some(mistake) => {
                 // A program that waits for a dependency has not opened its port yet.
-                let cause = self.observed_cause(&output.persistent()).or_else(|| self.limited());
+                let cause =
+                    self.observed_cause(&output.persistent()).or_else(|| self.limited(None));
                 return match cause {
                     Some(_) => conclude(with_probe(mistake), cause, output),
                     None => with_output(with_probe(mistake), output),
@@ -208,7 +209,7 @@ impl Container<'_> {
         let quoted = own.as_ref().unwrap_or(output);
         let cause = self
             .explain(quoted)
-            .or_else(|| self.limited())
+            .or_else(|| self.limited(None))
             .or_else(|| self.silent_mistake(output))
             .or_else(|| self.changed());
         conclude(with_probe(symptom), cause, quoted)
@@ -435,7 +436,7 @@ impl Probe<'_> {
         );
         Problem::new(self.cause, pod.object.key(), "", summary).fix(format!(
             "Compare it with the others, starting with: {}",
-            self.container.logs_command()
+            crate::text::command("logs", pod.object.key())
         ))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use skiff_api::finding::{Cause, Finding, Reference};
+use skiff_api::finding::{Cause, Reference};
 use skiff_api::gateway::host_names::Owners;
 use skiff_api::gateway::{self, Elsewhere};
 use skiff_api::json::{annotation, at, text};
@@ -81,9 +81,14 @@ impl Classifier<'_> {
                     .flat_map(|object| self.visit(object, || self.behind(object))),
             );
         }
-        let failures = self.with_traffic(key, failures);
+        let hosts = hosts(&value);
+        let failures = self.with_traffic(key, &hosts, failures);
+        if failures.is_empty() {
+            others.splice(..0, self.below_thresholds(key, &hosts));
+        }
         self.note_refusals(key);
-        let symptom = failing_route(key, &value);
+        let symptom =
+            outage(Cause::RouteFailing, key, &format!("Requests for {hosts} fail."), None);
         let failures = failures.into_iter().map(|problem| {
             if problem.is_passing() { problem } else { problem.causing(symptom.clone()) }
         });
@@ -303,16 +308,15 @@ fn port_index(ports: &[ServicePort], wanted: &ServiceBackendPort) -> Option<usiz
         .or(ports.iter().position(is_wanted))
 }
 
-fn failing_route(key: &Key, value: &Value) -> Finding {
-    let hosts = listed(
+fn hosts(value: &Value) -> String {
+    listed(
         routes(value)
             .map(|(_, (host, ..))| host)
             .filter(|host| !host.is_empty())
             .collect::<BTreeSet<_>>()
             .into_iter()
             .chain(text(value, "/spec/rules/0/host").is_empty().then_some("any host")),
-    );
-    outage(Cause::RouteFailing, key, &format!("Requests for {hosts} fail."), None)
+    )
 }
 
 /// The JSON pointers of the distinct Services and ports that an Ingress sends requests to.

@@ -19,7 +19,7 @@ use crate::environment::each;
 use crate::problem::{Problem, edit, outage};
 use crate::rules::Classifier;
 use crate::rules::pods::Pod;
-use crate::text::{command, field_of, intended, listed, only};
+use crate::text::{field_of, intended, listed, only};
 
 /// How many pods are tested for each port. Those of different owners come first.
 const TESTED_MAX: usize = 8;
@@ -202,10 +202,7 @@ impl Port<'_> {
         let rules = self.rules;
         let Trial { number, test, .. } = trial;
         let pod = rules.open(trial.pod);
-        let own = |summary: String| {
-            Problem::new(Cause::NotAccepting, trial.pod.key(), "", summary)
-                .fix(format!("Read its output: {}", command("logs", trial.pod.key())))
-        };
+        let own = |summary: String| Problem::new(Cause::NotAccepting, trial.pod.key(), "", summary);
         let is_new = trial.pod.pod().is_some_and(|view| {
             view.ready_since.is_some_and(|since| rules.now.since(since) < OPENING_MAX)
         });
@@ -230,13 +227,14 @@ impl Port<'_> {
         } else if is_new && is_silent {
             return pod.starting();
         } else if let Some(working) = working {
-            let alone = || {
-                pod.misbehaving(own(format!(
+            let alone =
+                || {
+                    pod.misbehaving(own(format!(
                     "Pod {} is ready, but does not listen on port {number}, while pod {} does.",
                     pod.name(),
                     working.pod.key().name
-                )))
-            };
+                )), None)
+                };
             self.stranger(trial.pod, working.pod)
                 .unwrap_or_else(alone)
                 .info_if(self.value.spec().cluster_ip() == "None" && !self.is_needed)
@@ -351,10 +349,8 @@ fn without_listener(pod: &Pod<'_>, number: u16) -> Problem {
         "The pods count as ready, but their program listens on no port at all, and so not on {number}."
     );
     pod.misbehaving(
-        pod.at(Cause::NotAccepting, "/spec/containers/0", summary).fix(format!(
-            "Check its command and its output: {}",
-            command("logs", pod.object.key())
-        )),
+        pod.at(Cause::NotAccepting, "/spec/containers/0", summary).fix("Check its command."),
+        None,
     )
 }
 

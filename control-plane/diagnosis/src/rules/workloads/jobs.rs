@@ -147,7 +147,12 @@ impl Classifier<'_> {
             );
             found.push(problem.fix(format!("Read its output: {}", command("logs", key))));
         }
-        let dismissal = format!("{verdict} Deleting the Job dismisses this finding.");
+        let dismissal = match owners::parent(self.state, job) {
+            Some(schedule) if schedule.meta().labels.get(COMPOSE_PROJECT).is_some() => {
+                format!("The last run of {} has failed.", schedule.key().name)
+            }
+            Some(_) | None => format!("{verdict} Deleting the Job dismisses this finding."),
+        };
         let finding = Finding {
             workload: workload_of(self.state, job),
             ..symptom(Cause::JobFailed, key, &dismissal, failure.last_transition_time())

@@ -5,20 +5,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use http::header::{HeaderMap, HeaderValue, LOCATION};
+use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{Method, StatusCode, Uri, Version};
-use skiff_api::observation::RouteFault;
+use skiff_api::observation::{RouteFault, SLOW};
 
 use super::{Connection, LocalResponse, headers};
 use crate::access_log::Entry;
 use crate::live::LiveRoute;
 use crate::metrics;
-use crate::outcomes::{FailedRequest, Outcomes};
+use crate::outcomes::{Outcomes, Request, Target};
 use crate::serve::{Activity, StallPeriod};
 
 /// The status that nginx logs for a request whose client has left.
 const CLIENT_LEFT: u16 = 499;
+/// With a larger body, a request's duration depends on its client.
+const TIMED_BODY_MAX: u64 = 64 << 10;
 
 /// Tracks one request. Its connection counts as busy until this value is dropped.
 pub(crate) struct RequestRecord {
@@ -30,8 +32,10 @@ pub(crate) struct RequestRecord {
     is_chosen: bool,
     /// The endpoint of the latest attempt.
     endpoint: Option<std::net::IpAddr>,
-    /// The host and the target of a `GET`. After other methods, a redirect to the same address is usual.
-    requested: Option<(HeaderValue, Uri)>,
+    /// Its host, method and target.
+    requested: Option<(HeaderValue, Method, Uri)>,
+    /// Whether its duration is the application's.
+    is_timed: bool,
     sent_bytes: u64,
     request_id: HeaderValue,
     /// Whether the request uses HTTP/2, where the client can stall this one response through flow control.
@@ -59,6 +63,7 @@ impl RequestRecord {
             is_chosen: false,
             endpoint: None,
             requested: None,
+            is_timed: false,
             sent_bytes: 0,
             request_id,
             is_http2: head.version == Version::HTTP_2,
@@ -76,7 +81,9 @@ impl RequestRecord {
     }
 
     pub(super) fn routed(&mut self, live: &Arc<LiveRoute>, host: &HeaderValue, head: &Parts) {
-        self.requested = (head.method == Method::GET).then(|| (host.clone(), head.uri.clone()));
+        self.requested = Some((host.clone(), head.method.clone(), head.uri.clone()));
+        let length = || head.headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse::<u64>().ok();
+        self.is_timed = head.method.is_safe() || length().is_some_and(|n| n <= TIMED_BODY_MAX);
         self.live = Some(Arc::clone(live));
         if let Some(entry) = &mut self.entry {
             entry.route = Some(live.route.ingress.to_string());
@@ -109,17 +116,13 @@ impl RequestRecord {
     pub(super) fn responded(&mut self, code: StatusCode, headers: &HeaderMap) {
         let is_loop = code.is_redirection()
             && headers.get(LOCATION).is_some_and(|to| self.is_own_address(to));
-        if matches!(code.as_u16(), 400 | 404 | 500..) || is_loop {
-            self.failed(RouteFault::Status(code.as_u16()));
-        } else if let Some(outcomes) = self.outcomes() {
-            outcomes.succeeded();
-        }
-        self.count(code);
+        let has_failed = matches!(code.as_u16(), 400 | 404 | 500..) || is_loop;
+        self.count(code, has_failed.then_some(RouteFault::Status(code.as_u16())));
     }
 
-    /// Whether a redirect leads to the address that was requested.
+    /// Whether a redirect leads to the address that was requested. After other methods than `GET`, that is usual.
     fn is_own_address(&self, location: &HeaderValue) -> bool {
-        let Some((host, uri)) = &self.requested else {
+        let Some((host, Method::GET, uri)) = &self.requested else {
             return false;
         };
         let scheme: &[u8] = if self.connection.via.tls { b"https://" } else { b"http://" };
@@ -134,15 +137,21 @@ impl RequestRecord {
         self.live.as_ref()?.outcomes(self.version)
     }
 
-    fn failed(&self, fault: RouteFault) {
-        if let Some(outcomes) = self.outcomes() {
-            let request = FailedRequest { fault, endpoint: self.endpoint, at: Instant::now() };
-            outcomes.failed(self.began, request);
+    fn note_outcome(&self, status: Option<u16>, fault: Option<RouteFault>, ended: Instant) {
+        if let Some((outcomes, (_, method, uri))) = self.outcomes().zip(self.requested.as_ref()) {
+            let Self { endpoint, began, is_timed, .. } = *self;
+            let request = Request { status, fault, endpoint, began, ended, is_timed };
+            outcomes.add(Target { method, path: uri.path() }, request);
         }
     }
 
-    fn count(&mut self, code: StatusCode) {
-        let after = self.began.elapsed();
+    /// Counts a response. One that the gateway gives on purpose, such as a redirect to HTTPS, says nothing about the route.
+    fn count(&mut self, code: StatusCode, fault: Option<RouteFault>) {
+        let now = Instant::now();
+        if fault.is_some() || self.endpoint.is_some() {
+            self.note_outcome(Some(code.as_u16()), fault, now);
+        }
+        let after = now.saturating_duration_since(self.began);
         let shared = &self.connection.worker.shared;
         shared.totals.record_response(code, after);
         if let Some(live) = &self.live {
@@ -169,29 +178,43 @@ impl RequestRecord {
         if let Some(entry) = &mut self.entry {
             entry.reason = Some(reason);
         }
-        if let Some(fault) = local.fault() {
-            self.failed(fault);
-        }
         if let Some((limit, outcomes)) = local.limit().zip(self.outcomes()) {
             outcomes.refused(limit, Instant::now());
         }
-        self.count(code);
+        let fault = local.fault();
+        if fault.is_none() {
+            self.endpoint = None;
+        }
+        self.count(code, fault);
     }
 
     /// Counts a request that got no response while its client waited, like one that has timed out.
     pub(super) fn hung(&mut self) {
-        self.failed(RouteFault::Timeout);
-        self.count(StatusCode::GATEWAY_TIMEOUT);
+        self.count(StatusCode::GATEWAY_TIMEOUT, Some(RouteFault::Timeout));
+    }
+
+    /// Notes a request whose client has left before its response was overdue. It may have been slow.
+    pub(super) fn unanswered(&self) {
+        if self.is_timed && self.began.elapsed() >= SLOW {
+            self.note_outcome(None, None, Instant::now());
+        }
     }
 
     /// Shows the findings that the request waits, because no pod is ready. They forget it when the endpoints change.
-    pub(super) fn held(&self) {
-        self.failed(RouteFault::NoEndpoint);
+    pub(super) fn held(&mut self) {
+        self.paused();
+        self.note_outcome(None, Some(RouteFault::NoEndpoint), Instant::now());
+    }
+
+    /// Notes that the request waits at the gateway, and not at the application.
+    pub(super) const fn paused(&mut self) {
+        self.is_timed = false;
     }
 
     /// Counts a request whose client has left while it was held, like one that has found no pod.
     pub(super) fn left_while_held(&mut self) {
-        self.count(StatusCode::SERVICE_UNAVAILABLE);
+        self.endpoint = None;
+        self.count(StatusCode::SERVICE_UNAVAILABLE, None);
         self.abandoned();
     }
 

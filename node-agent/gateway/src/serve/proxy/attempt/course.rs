@@ -156,6 +156,7 @@ impl<'a> Course<'a> {
         let attempts = self.attempts;
         let hold = self.hold.take().map_or_else(|| attempts.upstream.demand.begin_hold(), Ok);
         let hold = self.hold.insert(hold.map_err(|error| attempts.unavailable(error))?);
+        record.paused();
         let mut held = Held(Some(record));
         let paused = hold.pause().await;
         held.0 = None;

@@ -41,6 +41,8 @@ impl Drop for Waiting<'_> {
         if was_due && hang::has_hung(self.lease.endpoint.answers(), self.began, now) {
             record.hung();
             self.upstream.record_outcome(self.lease, Outcome::Bad, now);
+        } else if was_due {
+            record.unanswered();
         }
         record.abandoned();
     }
