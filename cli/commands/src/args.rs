@@ -107,6 +107,9 @@ pub struct Connection {
         env = "SKIFF_SERVER"
     )]
     pub server: Vec<Server>,
+    /// The namespace of this directory's project, which replaces that of the kubeconfig.
+    #[arg(skip)]
+    pub project_namespace: Option<String>,
     /// The command's name, for the journal.
     #[arg(skip)]
     pub command_name: Option<String>,

@@ -26,6 +26,7 @@ pub async fn run(
     command: Command,
     root: fn() -> clap::Command,
 ) -> Result<(), CliError> {
+    let in_project = || compose::meant::in_project(connection);
     match command {
         Command::Deploy(args) => Box::pin(compose::deploy::run(connection, &args)).await,
         Command::Releases(args) => Box::pin(compose::releases::run(connection, &args)).await,
@@ -35,32 +36,41 @@ pub async fn run(
         Command::Cluster(command) => admin::cluster::run(connection, command).await,
         Command::Status(args) => admin::status::run(connection, &args).await,
         Command::Alert(command) => admin::alert::run(connection, command).await,
-        Command::Backup(args) => Box::pin(admin::backup::run(connection, args)).await,
+        Command::Backup(args) => Box::pin(admin::backup::run(&in_project(), args)).await,
         Command::Clone(args) => Box::pin(admin::backup::clone(connection, &args)).await,
         Command::Gateway(command) => admin::gateway::run(connection, command).await,
-        Command::Volume(command) => admin::volume::run(connection, command).await,
+        Command::Volume(command) => admin::volume::run(&in_project(), command).await,
         Command::Image(command) => admin::image::run(connection, command).await,
         Command::Node(command) => admin::node::run(connection, command).await,
         Command::Token(command) => admin::token::run(connection, command).await,
         Command::Upgrade(args) => admin::upgrade::run(connection, &args).await,
-        Command::User(command) => admin::user::run(connection, command).await,
+        Command::User(command) => admin::user::run(&in_project(), command).await,
         Command::Completion { shell } => admin::help_files::completion(root(), shell),
         Command::ManPages { directory } => admin::help_files::man_pages(root(), &directory),
         Command::Version(args) => verbs::version::run(connection, &args).await,
-        Command::Api(command) => run_with_discovery(connection, command).await,
+        Command::Api(command) => run_with_discovery(&in_project(), command).await,
     }
 }
 
-/// Runs a kubectl-style command. If a kind is unknown, runs discovery and retries once.
-async fn run_with_discovery(connection: &Connection, command: ApiCommand) -> Result<(), CliError> {
+/// Runs a kubectl-style command. If a kind is unknown, runs discovery and retries. So it does if a bare name is a workload's.
+async fn run_with_discovery(
+    connection: &Connection,
+    mut command: ApiCommand,
+) -> Result<(), CliError> {
     let cluster = client::connect::connect(connection)?;
-    match dispatch(connection, &cluster, &command).await {
-        // Retrying is safe: every command resolves its kinds before it changes anything.
-        Err(CliError::UnknownKind(_)) if client::discover::fetch_kinds(&cluster).await? => {
-            dispatch(connection, &cluster, &command).await
-        }
-        done => done,
+    let mut done = dispatch(connection, &cluster, &command).await;
+    // Retrying is safe: every command resolves its kinds and names before it changes anything.
+    if matches!(done, Err(CliError::UnknownKind(_)))
+        && client::discover::fetch_kinds(&cluster).await?
+    {
+        done = dispatch(connection, &cluster, &command).await;
     }
+    if let Err(error) = &done
+        && Box::pin(compose::meant::name_workloads(&cluster, &mut command, error)).await
+    {
+        done = dispatch(connection, &cluster, &command).await;
+    }
+    done
 }
 
 async fn dispatch(
@@ -75,8 +85,10 @@ async fn dispatch(
         ApiCommand::Get(args) => verbs::get::run(cluster, args).await,
         ApiCommand::Explain(args) => verbs::explain::run(cluster, args).await,
         ApiCommand::Describe(args) => verbs::describe::run(cluster, args).await,
-        ApiCommand::Logs(args) => compose::meant::logs(cluster, args).await,
-        ApiCommand::Exec(args) => compose::meant::exec(cluster, args).await,
+        ApiCommand::Logs(args) => Box::pin(verbs::logs::run(cluster, args)).await,
+        ApiCommand::Exec(args) => {
+            Box::pin(verbs::session::exec::run(cluster, &args.to, &args.command)).await
+        }
         ApiCommand::Attach(args) => verbs::session::exec::run(cluster, args, &[]).await,
         ApiCommand::Cp(args) => verbs::session::copy::run(cluster, args).await,
         ApiCommand::PortForward(args) => verbs::session::forward::run(cluster, args).await,

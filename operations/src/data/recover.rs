@@ -257,6 +257,16 @@ pub async fn in_trash(session: &Session, claim: &Key) -> Result<String, Error> {
     }
 }
 
+/// The names of the volumes with the data that a claim has had before.
+///
+/// # Errors
+/// If the catalogue cannot be read.
+pub async fn previous(session: &Session, claim: &Key) -> Result<Vec<String>, Error> {
+    let mut own = catalog::read(&session.client, Some(&claim.namespace)).await?.points;
+    own.retain(|point| point.claim == name_of(claim) && point.role == Role::Copy);
+    Ok(own.iter().map(volume_name).collect())
+}
+
 /// Deletes the data of a PersistentVolume that no claim has, for good.
 ///
 /// # Errors

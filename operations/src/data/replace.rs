@@ -198,9 +198,9 @@ impl Session {
 
     /// Says where the claims' former data is.
     pub fn name_former_data(&self, all: &[Replaced]) {
-        for (claim, volume) in all.iter().flat_map(|replaced| &replaced.former_data) {
+        for claim in all.iter().flat_map(|replaced| replaced.former_data.keys()) {
             self.done(format!(
-                "The previous data of {claim} is kept until you run `skiff volume purge pv/{volume}`"
+                "The previous data of {claim} is kept until you run `skiff volume purge --previous {claim}`"
             ));
         }
     }

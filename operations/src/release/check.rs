@@ -260,7 +260,7 @@ impl Project {
             Ok(_) => "the forecast did not finish".to_owned(),
             Err(error) => error.to_string(),
         };
-        let unchecked = format!("cannot tell whether the new pods can start: {why}");
+        let unchecked = format!("cannot tell whether the new containers can start: {why}");
         self.tell(Progress::Unchecked(unchecked));
         Ok(())
     }

@@ -74,7 +74,7 @@ fn a_compose_project_runs_in_its_order_and_ends() {
 
     let _page = cluster.file("page.html", "two");
     let said = cluster.skiff(&format!("compose up -f {file}")).ok();
-    assert!(said.contains("deployment.apps/db unchanged"), "{said}");
+    assert!(said.contains("service db unchanged"), "{said}");
     assert_eq!(page(&address), Ok("two".to_owned()));
 
     let worker = "  worker:\n";
@@ -82,11 +82,11 @@ fn a_compose_project_runs_in_its_order_and_ends() {
     let once = once.replace(worker, &format!("{worker}    restart: 'no'\n"));
     let file = cluster.file("compose.yaml", &once);
     let said = cluster.skiff(&format!("compose up -f {file}")).ok();
-    assert!(said.contains("pod/worker created"), "{said}");
+    assert!(said.contains("service worker created"), "{said}");
     cluster.skiff("get deploy worker").refused();
 
     let said = cluster.skiff(&format!("compose down -f {file}")).ok();
-    assert!(said.contains("deployment.apps/web deleted"), "{said}");
+    assert!(said.contains("service web deleted"), "{said}");
     assert!(cluster.pods("default", "app").is_empty());
     assert_eq!(fs::read_to_string(data.join("rows")).unwrap(), "a row\n");
 }

@@ -56,7 +56,7 @@ fn deploy_with_https(developer: &Developer) -> Pebble {
         fails 'not found' skiff get namespace shop
         says 'No images' skiff image ls
         says 'app is served at https://app.example.org' $deploy
-        says 'deployment.apps/app unchanged' skiff deploy -n shop
+        says 'service app unchanged' skiff deploy -n shop
         says v1-secret get https://app.example.org
         says 308 curl -sI --connect-to "::$GATEWAY:" http://app.example.org
         says 'delete Deployment' skiff undo --dry-run
@@ -75,7 +75,7 @@ fn update_as_a_member(developer: &Developer, versions: std::ops::Range<u32>) {
     let as_member = format!("env KUBECONFIG={}", cluster.user("ci", "edit", "shop").display());
     let deploy = format!("{as_member} skiff deploy");
     developer.ok(&format!("fails skiff:image-loader {deploy}"));
-    cluster.skiff("apply -f manifests/ci/roles.yaml").ok();
+    cluster.skiff("user add ci --deploy -n shop").ok();
     let pipeline = skiff_tests::skiff::root().join("manifests/ci/deploy.sh");
     developer.ok(&format!(
         "mkdir k8s; skiff create configmap extra --dry-run=client -o yaml >k8s/extra.yaml

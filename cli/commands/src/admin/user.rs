@@ -2,6 +2,7 @@
 //! in `kube-system`, so listing and revoking use the ordinary ConfigMap API.
 
 mod curl;
+mod grants;
 mod import;
 
 use serde_json::{Value, json};
@@ -27,7 +28,13 @@ pub(crate) async fn run(connection: &Connection, command: UserCommand) -> Result
     match command {
         UserCommand::Add(args) => {
             let replace_loopback = connection.server.is_empty();
-            add(&cluster()?, &args, replace_loopback).await
+            let mut connection = connection.clone();
+            if args.deploy {
+                let namespace = connection.namespace.or(connection.project_namespace.take());
+                let missing = "--deploy needs the project's namespace: pass -n, or set it in the file's x-skiff";
+                connection.namespace = Some(namespace.ok_or_else(|| CliError::usage(missing))?);
+            }
+            add(&connect::connect(&connection)?, &args, replace_loopback).await
         }
         UserCommand::Import { file, name } => import::run(connection, &file, name.as_deref()),
         UserCommand::List => list(&cluster()?).await,
@@ -56,20 +63,27 @@ async fn add(
     let wanted = json!({"name": name, "groups": groups, "ttlSeconds": args.ttl.as_secs(), "server": server,
         "replaceLoopback": replace_loopback});
     let made = post(cluster, protocol::USERS, &wanted).await?;
+    // Only now is the name known to be that of a person.
+    if args.admin {
+        grants::bind(cluster, name, "cluster-admin", "").await?;
+    } else if args.deploy {
+        grants::allow_deploying(cluster, name).await?;
+    }
     let kubeconfig = json::text(&made, "/kubeconfig");
     match &args.curl {
         Some(path) => print::line(&curl::save(kubeconfig, path, &servers)?)?,
         None => print::text(&with_namespace(kubeconfig, cluster))?,
     }
     let quoted = print::quote(name);
-    let advice = if args.read_only {
+    let advice = if args.read_only || args.admin {
         format!("To end its access: skiff user revoke {quoted}")
-    } else {
+    } else if args.deploy {
         format!(
-            "Grant permissions with a role binding, for example:\n  \
-             skiff create rolebinding {quoted} --user {quoted} --clusterrole edit --namespace {}",
+            "It may deploy in the namespace {}, and its containers run on the machines of all projects. To end that: skiff user revoke {quoted}",
             cluster.namespace
         )
+    } else {
+        "It has no rights of its own; --deploy, --admin or --read-only give some.".to_owned()
     };
     let expires = json::text(&made, "/expires");
     print::note(&format!("The certificate is valid until {expires}. {advice}"));
@@ -150,6 +164,17 @@ async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
         cluster.client.delete(&key, &options).await?;
         let (id, user) = (id(record), user(record));
         print::line(&format!("certificate {id} of user {user} revoked"))?;
+    }
+    let kept: Vec<_> = records.iter().filter(|record| !is_named(record)).map(user).collect();
+    let mut gone: Vec<_> = records.iter().map(user).filter(|name| !kept.contains(name)).collect();
+    gone.dedup();
+    for name in gone {
+        if let Err(error) = grants::withdraw(cluster, name).await {
+            print::warning(&format!(
+                "a new certificate of {name} would have its rights: {}",
+                error.line()
+            ));
+        }
     }
     let is_unknown = |name: &&String| !records.iter().any(|record| is_of(record, name));
     match names.iter().find(is_unknown) {

@@ -62,7 +62,7 @@ pub(crate) async fn run(connection: &Connection, command: VolumeCommand) -> Resu
             leases.free().await;
             restored
         }
-        VolumeCommand::Purge { names } => purge(cluster, &names).await,
+        VolumeCommand::Purge { names, previous } => purge(cluster, &names, previous).await,
         VolumeCommand::Move { claim, node, from } => {
             let claim = Claim::read(cluster, &claim).await?;
             if Record::of(&claim.volume).is_some() || from.is_some() {
@@ -101,16 +101,19 @@ async fn restore(recovery: &Recovery, from: Option<String>) -> Result<(), CliErr
     report.map_or(Ok(()), |report| print_report(&report, None))
 }
 
-async fn purge(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
+async fn purge(cluster: &Cluster, names: &[String], is_previous: bool) -> Result<(), CliError> {
     let session = &operation::session(cluster);
     let mut chosen = Vec::new();
     for name in names {
-        chosen.push(match name.strip_prefix("pv/") {
-            Some(volume) => volume.to_owned(),
-            None => {
-                recover::in_trash(session, &cluster.key(Kind::PersistentVolumeClaim, name)).await?
-            }
-        });
+        let claim = cluster.key(Kind::PersistentVolumeClaim, name);
+        match name.strip_prefix("pv/") {
+            Some(volume) => chosen.push(volume.to_owned()),
+            None if is_previous => chosen.extend(recover::previous(session, &claim).await?),
+            None => chosen.push(recover::in_trash(session, &claim).await?),
+        }
+    }
+    if chosen.is_empty() {
+        return Err(CliError::usage("there is no previous data; see `skiff volume ls`"));
     }
     for name in chosen {
         recover::purge(session, &name).await?;

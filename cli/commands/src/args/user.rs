@@ -10,7 +10,7 @@ use super::parse_duration;
 /// Subcommands of `skiff user`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum UserCommand {
-    /// Create a user certificate and print its kubeconfig; grant permissions with role bindings
+    /// Create a user certificate and print its kubeconfig
     Add(AddUserArgs),
     /// Add a kubeconfig from `user add` to your own, beside its other clusters, and make it the current context
     Import {
@@ -23,7 +23,7 @@ pub enum UserCommand {
     },
     /// List valid user certificates
     List,
-    /// Revoke user certificates and close their open watches and sessions
+    /// Revoke user certificates, close their open watches and sessions, and end the rights that `user add` gave
     Revoke {
         /// User name, or the ID of a single certificate
         #[arg(value_name = "NAME", required = true)]
@@ -45,6 +45,12 @@ pub struct AddUserArgs {
     /// Let the user read nodes, workloads and the whole status, but no Secret, ConfigMap or log
     #[arg(long, conflicts_with = "groups")]
     pub read_only: bool,
+    /// Let the user deploy and operate the project of this directory, or whatever is in the namespace of -n
+    #[arg(long, conflicts_with = "read_only")]
+    pub deploy: bool,
+    /// Let the user do everything
+    #[arg(long, conflicts_with_all = ["read_only", "deploy"])]
+    pub admin: bool,
     /// Instead of a kubeconfig, write the certificate, key and CA to FILE, and print a curl command that uses it
     #[arg(long, value_name = "FILE")]
     pub curl: Option<PathBuf>,

@@ -48,6 +48,9 @@ pub enum VolumeCommand {
         /// Name of a deleted claim, or pv/NAME from `skiff volume ls`
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
+        /// Delete the data that these claims had before a restore, a move or a conversion
+        #[arg(long)]
+        previous: bool,
     },
     /// Move a claim's data to another node; a local claim must not be in use by a pod
     Move {

@@ -126,7 +126,8 @@ pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> 
     if !connection.server.is_empty() {
         override_servers(&mut config, &connection.server);
     }
-    if let Some(namespace) = &connection.namespace {
+    if let Some(namespace) = connection.namespace.as_ref().or(connection.project_namespace.as_ref())
+    {
         config.namespace.clone_from(namespace);
     }
     Ok(config)

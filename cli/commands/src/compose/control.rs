@@ -141,7 +141,7 @@ async fn patch(cluster: &Cluster, key: &Key, patch: Value, done: &str) -> Result
     let patch = Patch::Merge(patch);
     let options = WriteOptions::default();
     let _: Value = cluster.client.patch(key, None, &patch, &options).await?;
-    print::line(&format!("{} {done}", resource::display(key.kind, &key.name)))
+    print::line(&format!("{} {done}", crate::verbs::operation::part(key)))
 }
 
 /// Stops the named ones of `all` services, each after those that depend on it. A scheduled run goes on to its end.

@@ -58,7 +58,7 @@ pub(super) async fn run(
         if key.kind == Kind::PersistentVolumeClaim {
             let is_needed = args.volumes && staying.needs(stored);
             let why = if is_needed { ", because a service that stays mounts it" } else { "" };
-            print::note(&format!("The claim {} stays{why}.", key.name));
+            print::note(&format!("The volume {} stays{why}.", key.name));
         } else if is_workload(key) && args.services.is_empty() {
             print::note(&format!("The service {} stays; `--profile '*'` includes it.", key.name));
         }
@@ -164,7 +164,7 @@ async fn confirm_purge(
     }
     let names = claims.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
     let question = format!(
-        "Delete project {} in namespace {} for good, with its releases and all data of its claims ({})?",
+        "Delete project {} in namespace {} for good, with its releases and all data of its volumes ({})?",
         project.name,
         project.namespace,
         non_empty_or(&names, "none")

@@ -61,7 +61,7 @@ pub(super) async fn run(
         || cluster.client.get_opt::<Value>(&disconnection).await?.is_some()
     {
         return Err(CliError::Usage(format!(
-            "{name} has `network_mode: none`, which another pod would not get; use `skiff compose exec`"
+            "{name} has `network_mode: none`, which another container would not get; use `skiff compose exec`"
         )));
     }
     if project.is_none() {

@@ -292,7 +292,7 @@ impl Needs {
                 (json::annotation(found, VOLUME), json::annotation(found, SELECTED_NODE));
             if !volume.is_empty() && volume != json::annotation(wanted, VOLUME) {
                 return Err(CliError::Usage(format!(
-                    "the claim {name} holds another volume, {volume}; choose another namespace with --namespace"
+                    "the name {name} belongs to another volume, {volume}; choose another namespace with --namespace"
                 )));
             }
             if claims::is_replicated(skiff_objects::PersistentVolumeClaim::of(found)) {
@@ -335,13 +335,13 @@ fn choose<'a>(
     if let Some(asked) = asked {
         if let Some((claim, node)) = needs.placed_claims.iter().find(|(_, node)| node != asked) {
             return Err(CliError::Usage(format!(
-                "the claim {claim} is on node {node}; run `skiff compose down`, then `skiff volume move {claim} {asked}`"
+                "the volume {claim} is on node {node}; run `skiff compose down`, then `skiff volume move {claim} {asked}`"
             )));
         }
         let is_left = |node: &&str| *node != asked && needs.has_host_data && !needs.may_start_empty;
         if let Some(node) = previous.filter(is_left) {
             return Err(CliError::Usage(format!(
-                "the project's directories are on node {node}; `skiff compose import` turns them into claims, which `skiff volume move` moves, and --start-empty goes on with what {asked} has there"
+                "the project's directories are on node {node}; `skiff compose import` turns them into volumes, which `skiff volume move` moves, and --start-empty goes on with what {asked} has there"
             )));
         }
         return Ok(Some(asked));

@@ -39,12 +39,11 @@ use super::convert::{self, Conversion};
 use super::host_data::HostData;
 use super::project::{Project, ProjectName};
 use super::{control, grace, marks, placement, source, text, variables, versions};
-use crate::args::{Connection, DryRun, UpArgs};
+use crate::args::{Connection, UpArgs};
 use crate::client::connect::{self, Cluster};
-use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::print;
-use crate::verbs::{apply, operation, plan};
+use crate::verbs::{operation, plan};
 
 /// How long a command that has already failed tries to say so in the cluster.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -218,7 +217,7 @@ impl Request<'_> {
         if let Some(namespace) = missing_namespace(cluster).await? {
             prepared = Some(Box::pin(self.prepare(cluster, &Basis::default(), &source)).await?);
             let change = namespace.write(&cluster.client, Reach::Store).await?;
-            apply::print_change(&namespace.key, change, DryRun::None)?;
+            print::line(&format!("{} {}", operation::part(&namespace.key), change.word()))?;
         }
         let intent = Intent { action: Action::Deploy, source };
         let project = marks::project(cluster, self.id);
@@ -357,13 +356,12 @@ impl Request<'_> {
         }
         for (path, claim) in &prepared.target.moves {
             print::note(&format!(
-                "The claim {claim} gets the data of {path}; its services stop meanwhile."
+                "The volume {claim} gets the data of {path}; its services stop meanwhile."
             ));
         }
         let (mut question, recreated) = prepared.target.question(&basis.live);
         for key in recreated {
-            let name = resource::display(key.kind, &key.name);
-            print::note(&format!("{name} would be created again."));
+            print::note(&format!("{} would be created again.", operation::part(&key)));
         }
         let namespace = missing_namespace(cluster).await?;
         let creation = namespace.and_then(|namespace| namespace.request(None));
@@ -456,7 +454,7 @@ impl Prepared<'_> {
     }
 }
 
-pub(super) async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
+pub(crate) async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
     let key = Key::cluster(Kind::Namespace, &cluster.namespace);
     let is_missing = match cluster.client.get_opt::<Value>(&key).await {
         Err(error) if error.is(Reason::Forbidden) => false,

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use skiff_api::{Key, Kind};
 use skiff_operations::data::Session;
 use skiff_operations::objects::blocking;
 use skiff_operations::release::{Decision, Failure, Project, Return, RollbackOptions};
@@ -10,8 +11,7 @@ use skiff_operations::{Diagnosis, Error, Fault, Observer, Progress};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{apply, why};
-use crate::args::DryRun;
+use super::why;
 use crate::client::connect::Cluster;
 use crate::client::resource;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
@@ -88,13 +88,11 @@ fn show(
     meter: &mut Option<Meter>,
 ) -> Result<(), CliError> {
     match progress {
-        Progress::Written(key, change) => apply::print_change(&key, change, DryRun::None)?,
-        Progress::Deleted(key) => {
-            print::line(&format!("{} deleted", resource::display(key.kind, &key.name)))?;
+        Progress::Written(key, change) => {
+            print::line(&format!("{} {}", part(&key), change.word()))?
         }
-        Progress::Ready(key) => {
-            print::line(&format!("{} ready", resource::display(key.kind, &key.name)))?;
-        }
+        Progress::Deleted(key) => print::line(&format!("{} deleted", part(&key)))?,
+        Progress::Ready(key) => print::line(&format!("{} ready", part(&key)))?,
         Progress::Waiting(why) => line.show(&why),
         Progress::Adopted(number) => print::note(&format!(
             "What runs now is in no release, and is recorded as release {number}."
@@ -119,12 +117,28 @@ fn show(
     Ok(())
 }
 
+/// An object of a project, in Compose's words.
+pub(crate) fn part(key: &Key) -> String {
+    let word = match key.kind {
+        Kind::Deployment | Kind::CronJob | Kind::Pod => "service",
+        Kind::PersistentVolumeClaim => "volume",
+        Kind::Ingress => "route",
+        Kind::Service => "address",
+        Kind::NetworkPolicy => "network rule",
+        Kind::ConfigMap => "config",
+        Kind::Secret => "secret",
+        Kind::Namespace => "namespace",
+        _ => return resource::display(key.kind, &key.name),
+    };
+    format!("{word} {}", key.name)
+}
+
 fn show_diagnosis(diagnosis: &Diagnosis) {
     if let Some(explanation) = &diagnosis.explanation {
         print::note(&why::screen(explanation));
     }
     if let Some((pod, output)) = &diagnosis.output {
-        print::note(&format!("The last output of pod {pod}:\n{output}"));
+        print::note(&format!("The last output of {pod}:\n{output}"));
     }
 }
 

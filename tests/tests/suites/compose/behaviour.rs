@@ -132,12 +132,12 @@ fn directories_of_an_earlier_version_move_into_claims_once() {
         cluster.skiff(&format!("compose {line} -f {}", cluster.file("compose.yaml", &project)))
     };
 
-    assert!(compose("one", "convert").err.contains("the claim starts empty"));
+    assert!(compose("one", "convert").err.contains("the volume starts empty"));
     let said = compose("one", &format!("up --node {node}")).err;
-    assert!(said.contains("The claim new-name-data has the data of"), "{said}");
+    assert!(said.contains("The volume new-name-data has the data of"), "{said}");
     let said = compose("two", "up").err;
     assert!(said.contains("service one is no longer in the Compose file"), "{said}");
-    assert!(compose("two", "up --remove-orphans").ok().contains("pod/one deleted"));
+    assert!(compose("two", "up --remove-orphans").ok().contains("service one deleted"));
     wait_for_log(&cluster, "two", "old rows");
     assert_eq!(cluster.pods("default", "app")[0]["spec"]["nodeName"], node);
     compose("two", "down --volumes").ok();

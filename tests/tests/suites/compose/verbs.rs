@@ -31,13 +31,27 @@ services:
 "#;
 
 const SCRIPT: &str = r#"
-    says 'deployment.apps/web created' skiff compose up --env-file <(printf 'PASSWORD=s3cret\nWORD=one\n')
+    says 'service web created' skiff compose up --env-file <(printf 'PASSWORD=s3cret\nWORD=one\n')
     says secretKeyRef skiff get deployment,cronjob,pod -n shop -o yaml
     [[ $(<~/output) != *s3cret* ]]
     printf 'PASSWORD=s3cret\nWORD=two\n' >.env
     says 'started with s3cret' skiff logs web
     says one skiff exec web -- sh -c 'echo $WORD'
-    says healthy skiff why web
+    says 'web is healthy' skiff why web
+    says 'shop is healthy' skiff why
+    fails 'namespace shop has no' skiff why wbe
+    says 1/1 skiff get web
+    says shop skiff describe web
+    says created skiff history web
+    skiff cp compose.yaml web:/tmp/copy; says shop skiff exec web -- cat /tmp/copy
+    says 'Forwarding from' sh -c 'timeout 3 skiff port-forward web :80; true'
+    fails 'web' skiff delete web
+
+    skiff user add ann --deploy >~/ann
+    says 'service web unchanged' env KUBECONFIG=$HOME/ann skiff compose up --env-file <(printf 'PASSWORD=s3cret\nWORD=one\n')
+    fails forbidden env KUBECONFIG=$HOME/ann skiff get secrets -n default
+    skiff user revoke ann; skiff user add ann >~/ann
+    fails forbidden env KUBECONFIG=$HOME/ann skiff get secrets
     [ "$(echo piped | skiff compose exec web cat)" = piped ]
 
     code=0
@@ -46,23 +60,23 @@ const SCRIPT: &str = r#"
     grep -x aside ~/err
     fails 'no service db' skiff compose run db true
 
-    says 'cronjob.batch/report configured' skiff compose up
+    says 'service report configured' skiff compose up
     says 'report two' skiff compose run report
-    says 'cronjob.batch/report configured' skiff rollback --yes
+    says 'service report configured' skiff rollback --yes
     says 'report one' skiff compose run report
 
-    skiff scale deployment/web -n shop --replicas 2
+    skiff scale web --replicas 2
     says suspended skiff compose stop
     [[ $(skiff compose ps 2>&1) != *Running* ]]
     says 2/2 sh -c 'skiff compose start && skiff get deployment -n shop'
     skiff compose stop web
-    says 'deployment.apps/tool created' skiff compose up tool
+    says 'service tool created' skiff compose up tool
     says 0/0 skiff get deployment web -n shop
     skiff compose up
     says two skiff compose exec web sh -c 'echo $WORD'
     says restarted skiff compose restart tool
     [[ $(skiff releases) != *adopted* ]]
-    says 'cronjob.batch/report deleted' skiff compose down
+    says 'service report deleted' skiff compose down
 "#;
 
 #[test]
@@ -93,7 +107,7 @@ fn a_pulled_image_changes_only_after_a_pull_and_a_lost_service_is_reported() {
     );
     let step = |script: &str| in_project(&cluster, &project, script);
     step(
-        "says 'web keeps /image in the claim' skiff compose up
+        "says 'web keeps /image in the volume' skiff compose up
         says @sha256: skiff releases 1
         skiff compose exec web sh -c 'echo kept >/image/f'
         says 'has the newest' skiff compose pull",

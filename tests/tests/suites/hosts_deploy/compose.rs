@@ -35,8 +35,8 @@ mod full {
         developer.ok("echo WORD=-built >.env; says 'not a public name' skiff compose up");
         let traffic = super::super::requests(&developer, "web.test");
         developer.ok(
-            "edit 2; says 'deployment.apps/web unchanged' skiff compose up
-            says 'deployment.apps/web configured' skiff compose up --build
+            "edit 2; says 'service web unchanged' skiff compose up
+            says 'service web configured' skiff compose up --build
             says Running skiff compose ps
             says v2-built skiff compose logs web
             fails 'no service db' skiff compose logs -f db
@@ -44,13 +44,13 @@ mod full {
             docker context create own --docker host=$DOCKER_HOST; unset DOCKER_HOST; docker context use own
             for version in 3 4; do
                 edit $version; docker buildx build -qt app-web .; skiff image load app-web
-                says 'deployment.apps/web configured' skiff compose up
+                says 'service web configured' skiff compose up
             done
             docker context use default",
         );
         developer.eventually("says v4 get web.test");
         traffic.assert_no_failure("the updates");
-        developer.ok("says 'ingress.networking.k8s.io/web deleted' skiff compose down");
+        developer.ok("says 'route web deleted' skiff compose down");
     }
 
     #[test]
@@ -70,7 +70,7 @@ mod full {
             fails --with-registry-auth skiff compose up --timeout 5s
             says 'No resources' skiff get secret
             skiff compose up --with-registry-auth --timeout 2m
-            says 'deployment.apps/a unchanged' skiff compose up
+            says 'service a unchanged' skiff compose up
             skiff create secret docker-registry any --docker-server '{wildcard}' --docker-username good --docker-password '{PASSWORD}'
             skiff patch serviceaccount default -p '{{"imagePullSecrets": [{{"name": "any"}}]}}'
             skiff create deployment b --image {second} -- sleep 600

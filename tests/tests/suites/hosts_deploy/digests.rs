@@ -157,7 +157,7 @@ mod full {
             skiff compose up --with-registry-auth >~/up 2>&1 &
             until grep -q 'again in' ~/up; do kill -0 $!; sleep 0.1; done
             kill -STOP $!; docker push -q $IMAGE; kill -CONT $!; wait $!
-            says 'web keeps /data in the claim' cat ~/up");
+            says 'web keeps /data in the volume' cat ~/up");
     }
 
     #[test]

@@ -69,7 +69,7 @@ fn refusals_name_their_cause_and_what_would_change_it() {
         soon says '`max-body` in x-skiff' skiff why db; cat ~/output; skiff status
 
         mkdir ../crm; sed '/^  db/s/, x-skiff.*/}/' compose.yaml >../crm/compose.yaml; cd ../crm
-        fails 'deployment.apps/db in namespace default belongs to project app' skiff compose up; grep -e '-n crm' ~/output
+        fails 'service db in namespace default belongs to project app' skiff compose up; grep -e '-n crm' ~/output
         same "$(skiff get configmaps,secrets,networkpolicies,leases -o name | grep crm)" ''
         says 'has left nothing' skiff undo --yes
         sed -i '/^  db/d' compose.yaml
@@ -142,7 +142,7 @@ mod full {
             'skiff backup restore project/app --restart-pods' 'skiff compose down; skiff backup restore namespace/default --overwrite'; do
             echo "$command"; eval "$command"; soon closed
         done
-        $up; says 'secret/staff-auth unchanged' $up
+        $up; says 'secret staff-auth unchanged' $up
         echo '{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: nginx}, spec: {controller: k8s.io/nginx}}' | skiff apply -f -
         skiff patch ingress staff --type json -p '[{"op": "remove", "path": "/spec/ingressClassName"}]'; sleep 1; closed
 

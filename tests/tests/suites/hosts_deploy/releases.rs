@@ -85,7 +85,7 @@ mod full {
             &developer,
             "sed -i 's/^  web:/  site:/' compose.yaml; fails '--remove-orphans replaces' skiff compose up
             version v2 500; exits 2 'gets 500' skiff compose up --build --remove-orphans --timeout 1m; serves v1-a
-            version v3; says 'deployment.apps/web deleted' skiff compose up --build --remove-orphans; serves v3-a
+            version v3; says 'service web deleted' skiff compose up --build --remove-orphans; serves v3-a
             skiff rollback; serves v1-a",
         );
         traffic.assert_no_failure("the renaming");

@@ -37,9 +37,10 @@ impl Claim {
         let copy = self.operate(Operation::Convert { node }).await?;
         self.move_into(&copy).await?;
         print::line(&format!(
-            "{} is converted, and its pods can start. Leave its storageClassName as it is.\n\
-             The previous data is kept until you run `skiff delete pv {copy}`",
-            self.key.name
+            "{name} is converted, and its containers can start. Its manifest needs no change.\n\
+             The previous data is kept until you run `skiff volume purge --previous {name} -n {}`",
+            self.key.namespace,
+            name = self.key.name
         ))?;
         self.until_copied().await
     }

@@ -81,7 +81,7 @@ pub(super) fn take<'r>(
     }
     for mount in draft.mounts.iter().filter(|mount| mount.source == MountSource::Anonymous) {
         mount.item.warn(format!(
-            "with several replicas, the anonymous volume {} is deleted with its pod; name it to keep its data, or set `disposable: true` in x-skiff",
+            "with several replicas, the anonymous volume {} is deleted with its container; name it to keep its data, or set `disposable: true` in x-skiff",
             mount.target
         ));
     }

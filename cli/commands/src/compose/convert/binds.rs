@@ -231,7 +231,7 @@ impl Binds {
         if !request.has_copy()
             && let Some(path) = known.claims.iter().find(is_inside)
         {
-            return request.refuse(format!("{} would not show the files of {path}, which has a claim of its own; mount the parts of {0} one by one", root.path));
+            return request.refuse(format!("{} would not show the files of {path}, which has a volume of its own; mount the parts of {0} one by one", root.path));
         }
         let Some((path, host_path)) = self.earlier_host_path(&request, known) else {
             return self.first_decision(request, known);
@@ -294,7 +294,7 @@ impl Binds {
     fn elsewhere(&mut self, request: Request<'_>) -> Option<Source> {
         let found = request.found;
         let path = &request.root.path;
-        let import = format!("`skiff compose import {}` copies it into a claim", quote(path));
+        let import = format!("`skiff compose import {}` copies it into a volume", quote(path));
         match (&request.copy, found) {
             (None, _) if found.is_empty() => Some(self.claim(path, &request, None)),
             (Some(_), _) if found.is_empty() => {
@@ -426,7 +426,7 @@ impl Request<'_> {
             Some(_) => format!("; `skiff compose import --replace {}` sends them", quote(path)),
             None => String::new(),
         };
-        self.warn(format!("{path} is a claim, so the files that are here are not sent{advice}"));
+        self.warn(format!("{path} is a volume, so the files that are here are not sent{advice}"));
     }
 
     /// An import goes on, because it needs only the directories.

@@ -102,7 +102,7 @@ impl Storage {
             }
             MountSource::Anonymous => {
                 mount.item.warn(format!(
-                    "the anonymous volume {} is deleted with its pod; name it to keep its data",
+                    "the anonymous volume {} is deleted with its container; name it to keep its data",
                     mount.target
                 ));
                 self.add("", json!({"emptyDir": {}}), mount);

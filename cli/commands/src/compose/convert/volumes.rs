@@ -131,7 +131,7 @@ impl<'r> Volumes<'r> {
             item.warn(format!("the image's files are not copied into {path}"));
             if wish != Wish::default() {
                 item.error(format!(
-                    "x-skiff needs a claim, but the volume is the directory {path}"
+                    "x-skiff needs a volume that Skiff stores, but this one is the directory {path}"
                 ));
             }
             return Some(Place::Directory(path));
@@ -150,9 +150,9 @@ impl<'r> Volumes<'r> {
         {
             let path = format!("{VOLUMES}/{}/{directory}", target.namespace);
             let advice =
-                format!("`skiff compose up` moves its data from {path} into the claim {claim}");
+                format!("`skiff compose up` moves its data from {path} into the volume {claim}");
             if !target.is_up {
-                item.warn(format!("the claim starts empty, unless {advice}"));
+                item.warn(format!("the volume starts empty, unless {advice}"));
             } else if !target.moves_directories {
                 item.error(format!("the volume is still a directory; {advice}"));
             }
@@ -167,7 +167,7 @@ impl<'r> Volumes<'r> {
             .or_insert_with(|| named_claim(&name, is_external, wish, context));
         if crate::json::annotation(object, VOLUME) != name {
             item.error(format!(
-                "another volume also gets the claim {claim}; give one of them another name"
+                "another volume also gets the name {claim} in the cluster; give one of them another name"
             ));
         }
         Some(Place::Claim(claim))
@@ -179,10 +179,10 @@ fn report_missing(item: &Item<'_>, claim: &str, is_external: bool, target: &Dest
     let what = if is_external { "is external" } else { "has a driver that is not supported" };
     let advice = format!("`skiff compose import {claim}` copies it from Docker");
     match &target.paths {
-        None => item.warn(format!("the volume {what}, and the claim {claim} starts empty; {advice}")),
+        None => item.warn(format!("the volume {what}, and {claim} starts empty in the cluster; {advice}")),
         Some(known) if known.is_import || target.starts_empty => {}
         Some(_) => item.error(format!(
-            "the volume {what}, and the cluster has no claim {claim}; {advice}. Or create that claim yourself, or pass --start-empty"
+            "the volume {what}, and the cluster has no volume {claim}; {advice}. Or create that volume yourself, or pass --start-empty"
         )),
     }
 }

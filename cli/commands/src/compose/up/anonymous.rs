@@ -144,7 +144,7 @@ impl Service<'_> {
             } else if has_files != Some(false) {
                 let uid = pod.metadata().uid();
                 print::warning(&format!(
-                    "the files of pod {name} in {path} cannot be carried over; node {node} keeps them in volumes/{uid}-{directory}, see `skiff volume ls -A`"
+                    "the files of container {name} in {path} cannot be carried over; node {node} keeps them in volumes/{uid}-{directory}, see `skiff volume ls -A`"
                 ));
             }
         }
@@ -226,7 +226,7 @@ impl Service<'_> {
             };
             let Some(stored) = claim(self.live, name) else {
                 let effect = self.effect_of_new(name);
-                print::note(&format!("{service} keeps {path} in the claim {name}. {effect}"));
+                print::note(&format!("{service} keeps {path} in the volume {name}. {effect}"));
                 continue;
             };
             if !has_files(stored) {

@@ -54,11 +54,11 @@ impl Change {
             is_converted,
         };
         let limit = if wish.copies == Some(1) && is_replicated(claim) {
-            Some(format!("the claim {name} stays replicated"))
+            Some(format!("the volume {name} stays replicated"))
         } else {
             let size = quantity::format_bytes(bytes);
             let smaller = wish.bytes.filter(|wanted| *wanted < bytes && !is_converted);
-            smaller.map(|_| format!("the claim {name} cannot shrink, and keeps its {size}"))
+            smaller.map(|_| format!("the volume {name} cannot shrink, and keeps its {size}"))
         };
         (change, limit)
     }
@@ -70,12 +70,12 @@ impl Change {
         let lines = [
             size.map(|size| {
                 if self.is_converted {
-                    format!("The claim {claim} gets a size of {size}.")
+                    format!("The volume {claim} gets a size of {size}.")
                 } else {
-                    format!("The claim {claim} grows to {size}.")
+                    format!("The volume {claim} grows to {size}.")
                 }
             }),
-            self.copies.map(|count| format!("The claim {claim} gets {count} copies.")),
+            self.copies.map(|count| format!("The volume {claim} gets {count} copies.")),
             self.is_converted
                 .then(|| format!("The services that use {claim} stop while its data is copied.")),
         ];

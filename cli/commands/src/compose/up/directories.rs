@@ -46,7 +46,7 @@ impl Moves<'_> {
                 |path: &&str| self.claims.keys().any(|moved| Path::new(path).starts_with(moved));
             if let Some(path) = volumes.map(|volume| volume.host_path().path()).find(is_moved) {
                 return Err(CliError::Usage(format!(
-                    "{path} moves into a claim, but {} of another project mounts it too; take that project down first, and up again afterwards",
+                    "{path} moves into a volume, but {} of another project mounts it too; take that project down first, and up again afterwards",
                     key.name
                 )));
             }
@@ -94,7 +94,7 @@ impl Moves<'_> {
     pub(super) fn announce(&self) {
         for (path, claim) in self.claims {
             print::note(&format!(
-                "The claim {claim} has the data of {path}, which you can now delete on node {}.",
+                "The volume {claim} has the data of {path}, which you can now delete on node {}.",
                 self.node
             ));
         }
@@ -133,7 +133,7 @@ pub(super) fn name_new(conversion: &Conversion, known: &Destination) {
         if let Some(path) = claim.metadata().annotations().get(DIRECTORY)
             && !known.claims.contains(name)
         {
-            print::note(&format!("{path} is stored in the claim {name}, which starts empty."));
+            print::note(&format!("{path} is stored in the volume {name}, which starts empty."));
         }
     }
 }

@@ -154,7 +154,7 @@ pub(super) async fn check(
         }
         if let Some(service) = running_at(found, &uses.filled_claims) {
             return Err(CliError::Usage(format!(
-                "{service} runs under Docker Compose on node {node}, so its imported data may be out of date; run `docker compose stop` there and `skiff compose import --replace`, or pass --start-empty to go on with the claims as they are"
+                "{service} runs under Docker Compose on node {node}, so its imported data may be out of date; run `docker compose stop` there and `skiff compose import --replace`, or pass --start-empty to go on with the volumes as they are"
             )));
         }
         let docker = format!("Docker on node {node}");

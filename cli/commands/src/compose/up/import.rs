@@ -45,7 +45,7 @@ pub(in crate::compose) fn check_finished(
     };
     match claims.iter().filter(is_wanted).find(|claim| is_unfinished(claim)) {
         Some(claim) => Err(CliError::Usage(format!(
-            "the import of the claim {} has not finished; repeat `skiff compose import`, or pass --start-empty to `up`",
+            "the import of the volume {} has not finished; repeat `skiff compose import`, or pass --start-empty to `up`",
             json::name(claim)
         ))),
         None => Ok(()),
@@ -128,7 +128,7 @@ async fn replacement(
         let is_bound = stored.as_ref().and_then(skiff_api::volume::volume_ref).is_some();
         if is_bound && !args.replace {
             return Err(CliError::Usage(format!(
-                "the claim {} already has data; name only the volumes and directories that you want, or pass --replace, which imports {source} in its place and keeps that data",
+                "the volume {} already has data; name only the volumes and directories that you want, or pass --replace, which imports {source} in its place and keeps that data",
                 claim.name
             )));
         }

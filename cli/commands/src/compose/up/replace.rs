@@ -15,13 +15,13 @@ use skiff_operations::release::{self, Stored, Target};
 use tokio::time::Instant;
 
 use crate::client::connect::Cluster;
-use crate::client::resource;
 use crate::compose::convert::{PRECEDES, VARIABLES};
 use crate::compose::project::Project;
 use crate::compose::{marks, text, versions};
 use crate::json;
 use crate::output::error::CliError;
 use crate::output::{age, print};
+use crate::verbs::operation;
 
 /// A younger object may belong to a deployment that is still running.
 const UNUSED_AGE_MIN: Duration = Duration::from_secs(3600);
@@ -43,7 +43,7 @@ pub(super) async fn check_others(
     for Desired { key, .. } in services.chain(&target.shared).filter(|wanted| !is_own(&wanted.key))
     {
         if let Some(found) = cluster.client.get_opt(key).await?.filter(is_foreign) {
-            return Err(clash(project, &resource::display(key.kind, &key.name), &found));
+            return Err(clash(project, &operation::part(key), &found));
         }
     }
     let services = target.objects().filter(|manifest| manifest.key.kind == Kind::Service);
@@ -56,7 +56,7 @@ pub(super) async fn check_others(
         all.iter().filter(|other| !is_own(&json::key(Kind::Service, other)) && is_foreign(other))
     {
         for name in dns_names(other).filter(|name| names.contains(name)) {
-            let what = format!("the DNS name {name} of service/{}", json::name(other));
+            let what = format!("the DNS name {name} of service {}", json::name(other));
             if !present.contains(name) {
                 return Err(clash(project, &what, other));
             }

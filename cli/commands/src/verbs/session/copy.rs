@@ -8,10 +8,12 @@ use tokio::task::spawn_blocking;
 
 use super::unpack::unpack;
 use super::{Container, pick, relay_streams};
-use crate::args::CopyArgs;
+use crate::args::{CopyArgs, PodArgs};
 use crate::client::connect::Cluster;
+use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::progress::Metered;
+use std::time::Duration;
 
 /// Symlinks that are followed to reach the named file; the same limit as Linux has.
 const LINKS_MAX: usize = 40;
@@ -25,7 +27,19 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
     };
     let (namespace, name) = pod.split_once('/').unwrap_or((&cluster.namespace, pod));
     let key = Key::new(Kind::Pod, namespace, name);
-    let pod = cluster.client.get(&key).await?;
+    let pod = match cluster.client.get(&key).await {
+        Err(error) if error.is_not_found() && *key.namespace == *cluster.namespace => {
+            let workload = crate::compose::meant::workload(cluster, name).await.ok_or(error)?;
+            let target = PodArgs {
+                pod: resource::display(workload.kind, name),
+                pod_running_timeout: Duration::ZERO,
+            };
+            skiff_objects::Pod(
+                pick::pod(cluster, &target, &pick::named(cluster, &target).await?).await?,
+            )
+        }
+        found => found?,
+    };
     let container = pick::container(cluster, &pod, args.container.as_deref(), false)?;
     match from {
         Some(_) => download(&container, path, args.to.clone().into()).await,

@@ -51,8 +51,8 @@ fn a_running_service_gets_its_directory_as_a_claim_and_keeps_it_in_a_rollback() 
         sed -i 's|uploads:/uploads|/var/lib/skiff-volumes/moved/app_uploads:/uploads|; /^volumes/d' compose.yaml
         skiff compose up; skiff compose exec web /busybox sh -c 'echo old >/uploads/migrations'
         mv named.yaml compose.yaml; version v2
-        says 'The claim app-uploads gets the data' skiff compose up --build --dry-run
-        says 'The claim app-uploads has the data' skiff compose up --build; serves v2-a; migrated old
+        says 'The volume app-uploads gets the data' skiff compose up --build --dry-run
+        says 'The volume app-uploads has the data' skiff compose up --build; serves v2-a; migrated old
         skiff compose exec web /busybox sh -c 'echo new >>/uploads/migrations'
         skiff rollback 1; serves v1-a; migrated old new"#,
     );

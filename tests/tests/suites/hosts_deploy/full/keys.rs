@@ -53,7 +53,7 @@ fn the_example_gains_copies_and_survives_its_database_s_host() {
             volumes 'size: 256m, copies: 2'
             says 'stop while its data is copied' skiff compose up --dry-run
             says 'store-database is in sync' skiff compose up
-            says 'deployment.apps/db unchanged' skiff compose up
+            says 'service db unchanged' skiff compose up
             [[ $(<~/output) != *copies* ]]
             says 256Mi skiff get pvc store-database
             sql 'insert into kept values (43)'",
