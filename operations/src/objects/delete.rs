@@ -9,9 +9,9 @@ use skiff_api::Key;
 use skiff_client::request::object_path;
 use skiff_client::{Client, DeleteOptions, Propagation};
 use skiff_diagnosis::plan;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use super::{POLL_INTERVAL, with_retries};
+use super::{Pace, with_retries};
 use crate::{Error, Observer, Progress};
 
 /// A deletion that takes longer is reported.
@@ -91,6 +91,7 @@ pub async fn until_gone(
     uid: &str,
     deadline: Option<Instant>,
 ) -> Result<(), Error> {
+    let mut pace = Pace::default();
     while let Some(Stored { metadata }) = with_retries(|| client.get_opt(key)).await? {
         if !uid.is_empty() && metadata.uid != uid {
             break;
@@ -98,7 +99,7 @@ pub async fn until_gone(
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err(Error::NotDeleted { key: key.clone(), finalizers: metadata.finalizers });
         }
-        sleep(POLL_INTERVAL).await;
+        pace.pause().await;
     }
     Ok(())
 }

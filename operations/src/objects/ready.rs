@@ -7,10 +7,10 @@ use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::{Client, ClientError, Event, ListOptions, Watcher};
 use skiff_objects::AnyObject as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::rollout::{self, State};
-use super::{POLL_INTERVAL, blocking, with_retries};
+use super::{Pace, blocking, with_retries};
 use crate::{Error, Observer, Progress};
 
 /// Waits until all workloads and pods among `objects` are ready in the same poll. An object that was ready only briefly
@@ -27,6 +27,7 @@ pub async fn until(
     let deadline = Instant::now() + timeout;
     let keys: Vec<_> = objects.iter().filter(|key| has_readiness(key.kind)).collect();
     let mut jobs = Jobs::new();
+    let mut pace = Pace::default();
     while let Some(unready) = poll(client, &keys, &mut jobs).await? {
         if Instant::now() >= deadline {
             return Err(Error::NotReady {
@@ -36,7 +37,7 @@ pub async fn until(
             });
         }
         observer(Progress::Waiting(unready.progress()));
-        sleep(POLL_INTERVAL).await;
+        pace.pause().await;
     }
     Ok(())
 }

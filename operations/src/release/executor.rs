@@ -22,13 +22,14 @@ use super::project::Project;
 use crate::data::DataFailure;
 use crate::data::replace::Replaced;
 use crate::objects::write::Reach;
-use crate::objects::{POLL_INTERVAL, blocking, delete, with_retries};
+use crate::objects::{Pace, blocking, delete, with_retries};
 use crate::{Error, Progress};
 
 /// A command that has a project's lease.
 pub(super) struct Executor {
     held: Held,
     pub(super) ledger: Ledger,
+    pace: Pace,
 }
 
 impl Executor {
@@ -49,7 +50,7 @@ impl Executor {
             ..Release::default()
         };
         let ledger = Ledger { project: project.name.clone(), basis: Basis::default(), release };
-        let mut executor = Self { held, ledger };
+        let mut executor = Self { held, ledger, pace: Pace::default() };
         let deadline = now.after(deadline.saturating_duration_since(Instant::now()));
         match executor.run(Opening::new(purpose, deadline)).await {
             Ok(()) => Ok(executor),
@@ -71,6 +72,7 @@ impl Executor {
 
     /// Runs a machine to its end.
     pub(super) async fn run<M: Machine>(&mut self, mut machine: M) -> M::Output {
+        self.pace = Pace::default();
         let mut facts = Facts::default();
         let mut last = Ok(());
         loop {
@@ -103,7 +105,8 @@ impl Executor {
         let client = &project.client;
         match action {
             Action::Tell(progress) => project.tell(progress),
-            Action::Pause => sleep(POLL_INTERVAL).await,
+            Action::Pause => self.pace.pause().await,
+            Action::Sleep(time) => sleep(time).await,
             Action::Try(action) => drop(Box::pin(self.perform(*action, facts)).await),
             Action::ReadBasis => self.ledger.basis = project.basis().await?,
             Action::ReadObjects => self.ledger.basis.live = project.objects().await?,
@@ -185,13 +188,14 @@ impl Executor {
 impl Project {
     async fn await_binding(&self, claim: &Key, timeout: Duration) -> Result<(), Error> {
         let deadline = Instant::now() + timeout;
+        let mut pace = Pace::default();
         while Instant::now() < deadline {
             let stored: PersistentVolumeClaim = with_retries(|| self.client.get(claim)).await?;
             if stored.status().phase() == "Bound" {
                 break;
             }
             self.tell(Progress::Waiting(format!("Waiting for the volume of {}...", claim.name)));
-            sleep(POLL_INTERVAL).await;
+            pace.pause().await;
         }
         Ok(())
     }

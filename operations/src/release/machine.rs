@@ -51,6 +51,8 @@ pub(super) enum Action {
     Tell(Progress),
     /// Waits until it is worth looking again.
     Pause,
+    /// Waits for a fixed time.
+    Sleep(Duration),
     /// Performs an action whose failure changes no decision.
     Try(Box<Self>),
 

@@ -9,6 +9,7 @@ mod busy;
 mod churn;
 mod client_pod;
 mod commits;
+mod daily;
 mod deploy;
 mod diagnostics;
 mod dns;
@@ -62,7 +63,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 40] = [
+const BENCHES: [Bench; 41] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("churn", |_| churn::rows()),
@@ -82,6 +83,7 @@ const BENCHES: [Bench; 40] = [
     }),
     bench("plan", |options| diagnostics::large(options.pods)),
     bench("deploy", |options| deploy::rows(options.rounds, options.binary.as_deref())),
+    bench("daily", |options| daily::rows(options.rounds)),
     bench("busy", |options| busy::rows(options.rounds)),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),

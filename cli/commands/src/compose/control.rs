@@ -8,21 +8,20 @@ use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_client::{DeleteOptions, Patch, WriteOptions};
 use skiff_objects::{CronJob, Pod, Workload};
-use skiff_operations::objects::POLL_INTERVAL;
+use skiff_operations::objects::rollout::{self, State};
+use skiff_operations::objects::{Pace, blocking};
 use skiff_operations::release::dependencies::{add_dependencies, add_dependents, links, waves};
 use skiff_operations::release::view::{self, service_of, start_patch};
 use skiff_operations::release::{Stored, Until};
 use skiff_records::release::STOPPED;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::inspect::{self, Deployed};
 use super::{grace, marks, stale};
-use crate::args::{RestartArgs, Rollout, StartArgs, StopArgs};
+use crate::args::{RestartArgs, StartArgs, StopArgs};
 use crate::client::connect::Cluster;
-use crate::client::resource;
 use crate::output::error::{CliError, EXIT_TIMEOUT};
-use crate::output::print;
-use crate::verbs::rollout;
+use crate::output::{age, print};
 
 /// The pod annotation by which `rollout restart` replaces the pods.
 const RESTARTED: &str = "kubectl.kubernetes.io/restartedAt";
@@ -172,11 +171,11 @@ async fn begin_stop(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), 
     } else if count > 0 {
         let meta = json!({"annotations": {STOPPED: count.to_string()}});
         let stop = json!({"metadata": meta, "spec": {"replicas": 0}});
-        patch(cluster, key, stop, "scaled to 0").await?;
+        patch(cluster, key, stop, "stopping").await?;
     } else if key.kind == Kind::Pod && !Pod::of(object).has_ended() {
         let _: Value = cluster.client.delete(key, &DeleteOptions::default()).await?;
         let name = &key.name;
-        print::line(&format!("pod/{name} deleted; `skiff compose up` creates it again"))?;
+        print::line(&format!("service {name} deleted; `skiff compose up` creates it again"))?;
     }
     Ok(())
 }
@@ -189,6 +188,7 @@ async fn until(
     deadline: Instant,
     is_reached: impl Fn(&[Pod]) -> bool,
 ) -> Result<(), CliError> {
+    let mut pace = Pace::default();
     while !is_reached(&inspect::pods(cluster, service).await?) {
         if Instant::now() >= deadline {
             let namespace = &cluster.namespace;
@@ -199,7 +199,7 @@ async fn until(
                 code: EXIT_TIMEOUT,
             });
         }
-        sleep(POLL_INTERVAL).await;
+        pace.pause().await;
     }
     Ok(())
 }
@@ -239,18 +239,58 @@ async fn bring_up(
             continue;
         }
         if restarts {
-            let name = resource::display(key.kind, &key.name);
-            rollout::run(cluster, &Rollout::Restart(inspect::parse(&[&name])?)).await?;
+            // Two restarts may fall into one second.
+            let annotations = json!({RESTARTED: age::now().rfc3339_micro()});
+            let restart = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
+            patch(cluster, key, restart, "restarted").await?;
         }
         if let Some(start) = start_patch(&stored) {
-            patch(cluster, key, start, "scaled up").await?;
+            patch(cluster, key, start, "starting").await?;
         }
         begun.insert(key.name.to_string());
     }
     for name in &begun {
         reach(cluster, name, Until::Ready, deadline).await?;
+        print::line(&format!("service {name} ready"))?;
     }
     Ok(())
+}
+
+/// Waits until a Deployment is ready, and says now and then what keeps it from that.
+async fn until_ready(cluster: &Cluster, key: &Key, deadline: Instant) -> Result<(), CliError> {
+    let client = &cluster.client;
+    let mut pace = Pace::default();
+    let mut question_due = Instant::now() + blocking::INTERVAL;
+    let mut told = None;
+    loop {
+        match rollout::evaluate(key.kind, &client.get(key).await?) {
+            State::Done(_) => return Ok(()),
+            State::Failed(why) => {
+                return Err(CliError::Failed(blocking::explained(client, key, &why).await));
+            }
+            State::Waiting(_) if Instant::now() >= deadline => {
+                let state = format!("timed out waiting for {}", key.name);
+                let message = blocking::explained(client, key, &state).await;
+                return Err(CliError::Timeout { message, code: EXIT_TIMEOUT });
+            }
+            State::Waiting(_) => {}
+        }
+        if Instant::now() >= question_due {
+            let problem =
+                blocking::first(client, key).await.filter(|problem| !problem.is_passing());
+            let news = Some(problem.as_ref().map(|problem| problem.cause));
+            if std::mem::replace(&mut told, news) != news {
+                let cause = problem.map(|problem| format!(" ({})", blocking::line(&problem)));
+                print::note(&format!(
+                    "Waiting for {} to be ready...{}",
+                    key.name,
+                    cause.unwrap_or_default()
+                ));
+            }
+            question_due = Instant::now() + blocking::INTERVAL;
+        }
+        pace.pause().await;
+    }
 }
 
 /// Waits until the newest pods of a Deployment have started, or are ready.
@@ -261,10 +301,7 @@ async fn reach(
     deadline: Instant,
 ) -> Result<(), CliError> {
     if goal != Until::Started {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let timeout = format!("--timeout={}s", left.as_secs().max(1));
-        let name = resource::display(Kind::Deployment, name);
-        return rollout::run(cluster, &Rollout::Status(inspect::parse(&[&name, &timeout])?)).await;
+        return until_ready(cluster, &cluster.key(Kind::Deployment, name), deadline).await;
     }
     let deployment: Workload = cluster.client.get(&cluster.key(Kind::Deployment, name)).await?;
     let spec = deployment.spec();

@@ -2,6 +2,7 @@
 //! host name goes to another service. A release answers for both. Pure.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use skiff_api::{Key, Kind};
 use skiff_node_contract::answer::{Check, Grade};
@@ -13,9 +14,9 @@ use crate::release::target::{Role, Service};
 use crate::release::view::{Route, service_of};
 use crate::release::{Stored, find};
 
-/// The pauses between the removal of a route and that of its pods, a second in all. Gateways acknowledge only endpoints, and
+/// The pause between the removal of a route and that of its pods. Gateways acknowledge only endpoints, and
 /// one that is busy may see the pods stop before it sees their route go.
-const ROUTE_PAUSES: usize = 4;
+const ROUTE_PAUSE: Duration = Duration::from_secs(1);
 
 /// A running site.
 pub(super) struct Site {
@@ -128,7 +129,7 @@ impl Switch {
         let mut actions = Vec::new();
         if !routes.is_empty() {
             actions.push(self.delete(routes, facts.now));
-            actions.extend((0..ROUTE_PAUSES).map(|_| Action::Pause));
+            actions.push(Action::Sleep(ROUTE_PAUSE));
         }
         if !rest.is_empty() {
             actions.push(self.delete(rest, facts.now));

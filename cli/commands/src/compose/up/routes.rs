@@ -10,7 +10,7 @@ use skiff_api::{Key, Kind, Reason, protocol};
 use skiff_client::{ListOptions, Patch, Request, WriteOptions};
 use skiff_engine::policy::host_names;
 use skiff_objects::{AnyObject as _, ConfigMap, Event, Ingress, IngressRule};
-use skiff_operations::objects::{POLL_INTERVAL, blocking};
+use skiff_operations::objects::{POLL_INTERVAL, Pace, blocking};
 use skiff_operations::release::{Basis, view};
 use tokio::time::{Instant, sleep};
 
@@ -322,12 +322,13 @@ fn is_private(address: &str) -> bool {
 
 async fn until_addressed(cluster: &Cluster, key: &Key) -> Result<Value, CliError> {
     let deadline = Instant::now() + ADDRESS_WAIT;
+    let mut pace = Pace::default();
     while Instant::now() < deadline {
         let ingress: Ingress = cluster.client.get(key).await?;
         if !ingress.status().load_balancer().ingress().is_empty() {
             return Ok(ingress.into());
         }
-        sleep(POLL_INTERVAL).await;
+        pace.pause().await;
     }
     let state = format!("{} runs, but no gateway serves it", key.name);
     Err(CliError::Failed(blocking::explained(&cluster.client, key, &state).await))

@@ -313,7 +313,7 @@ impl Command {
     fn perform(&mut self, action: Action, cluster: &mut Cluster) -> Result<bool, Error> {
         let facts = &mut self.facts;
         match action {
-            Action::Pause => return Ok(false),
+            Action::Pause | Action::Sleep(_) => return Ok(false),
             Action::ReadBasis => self.ledger.basis = cluster.basis(),
             Action::ReadObjects => self.ledger.basis.live = cluster.objects(),
             Action::ReadPods(_) => facts.observed = observe(cluster),
