@@ -8,7 +8,9 @@ pub(super) mod parts;
 mod variables;
 mod yaml;
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use serde_json::{Value, json};
 use skiff_api::manifest::Place;
@@ -60,6 +62,9 @@ struct Scope<'a> {
     dir: &'a Path,
     variables: &'a Variables,
 }
+
+/// The files that the services of one scope extend, so that each is read once.
+type Bases = HashMap<PathBuf, Rc<Document>>;
 
 /// Why a reference is not followed.
 #[derive(Debug, thiserror::Error)]
@@ -150,13 +155,14 @@ impl<'a> Loader<'a> {
 
     fn project(&mut self, files: &[SourceFile], scope: Scope<'_>) -> Result<Value, CliError> {
         let mut all = json!({});
+        let mut bases = Bases::new();
         for file in files {
             for mut document in self.documents(file, scope)? {
                 self.include(&mut document, scope)?;
                 let mut value = document.value.clone();
                 let services = value.get_mut("services").and_then(Value::as_object_mut);
                 for (name, service) in services.into_iter().flatten() {
-                    *service = self.extended(&document, name, file, scope)?;
+                    *service = self.extended(&document, name, file, scope, &mut bases)?;
                 }
                 merge::reset(&mut all, &[], &document.resets);
                 merge::merge(&[], &mut all, value);
@@ -220,6 +226,17 @@ impl<'a> Loader<'a> {
         Ok(documents)
     }
 
+    /// The documents of a file as one.
+    fn merged(&mut self, file: &SourceFile, scope: Scope<'_>) -> Result<Document, CliError> {
+        let mut all = Document { value: Value::Null, resets: Vec::new() };
+        for Document { value, resets } in self.documents(file, scope)? {
+            merge::reset(&mut all.value, &[], &resets);
+            merge::merge(&[], &mut all.value, value);
+            all.resets = resets;
+        }
+        Ok(all)
+    }
+
     /// Replaces a document's `include` with the definitions of the included projects.
     fn include(&mut self, document: &mut Document, scope: Scope<'_>) -> Result<(), CliError> {
         let entries = document.value.as_object_mut().and_then(|map| map.remove("include"));
@@ -261,6 +278,7 @@ impl<'a> Loader<'a> {
         name: &str,
         file: &SourceFile,
         scope: Scope<'_>,
+        bases: &mut Bases,
     ) -> Result<Value, CliError> {
         let found = json::at(&document.value, "/services").get(name).cloned();
         let mut service = found.ok_or_else(|| {
@@ -276,17 +294,16 @@ impl<'a> Loader<'a> {
         self.descend(format!("{}:{name}", files::normalize_path(&file.path)))
             .map_err(|why| wrong(&why.to_string()))?;
         let mut below = match extends.get("file").and_then(Value::as_str) {
-            None => self.extended(document, base, file, scope)?,
+            None => self.extended(document, base, file, scope, bases)?,
             Some(path) => {
                 let file = SourceFile::at(scope.dir.join(path));
                 let scope = Scope { dir: file.dir(), ..scope };
-                let mut other = Document { value: Value::Null, resets: Vec::new() };
-                for Document { value, resets } in self.documents(&file, scope)? {
-                    merge::reset(&mut other.value, &[], &resets);
-                    merge::merge(&[], &mut other.value, value);
-                    other.resets = resets;
-                }
-                self.extended(&other, base, &file, scope)?
+                let other = match bases.get(&file.path) {
+                    Some(known) => Rc::clone(known),
+                    None => Rc::new(self.merged(&file, scope)?),
+                };
+                bases.insert(file.path.clone(), Rc::clone(&other));
+                self.extended(&other, base, &file, scope, bases)?
             }
         };
         self.chain.pop();
