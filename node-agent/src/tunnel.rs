@@ -5,7 +5,7 @@
 mod activity;
 mod addresses;
 mod admission;
-mod backup;
+pub mod backup;
 mod connect;
 mod connections;
 mod consumers;
@@ -101,6 +101,8 @@ pub struct Tunnel {
     pub volumes: crate::volumes::Volumes,
     /// The volume whose export failed last, and the error, which a stream that has begun cannot carry.
     pub failed_export: watch::Sender<Option<(String, String)>>,
+    /// Spares a volume's next backup the files that have not changed.
+    pub backup_memories: backup::Memories,
     /// Measures CPU and memory usage.
     pub meter: Meter,
     /// The current pods and their containers.

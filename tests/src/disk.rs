@@ -10,8 +10,9 @@ use crate::skiff::run;
 const COMMIT_SECONDS: u32 = 60;
 const SNAPSHOT: &str = "snapshot.img";
 
-/// A mounted ext4 file system, backed by an image file.
+/// A mounted file system, backed by an image file.
 pub struct Disk {
+    options: String,
     image: PathBuf,
     mount: PathBuf,
     // Dropped last, because it contains the mount point.
@@ -19,20 +20,33 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Creates and mounts an empty file system.
+    /// Creates and mounts an empty ext4 file system.
     ///
     /// # Panics
     /// Without root, the ext4 tools or loop devices.
     #[must_use]
     pub fn new(size_mb: u64) -> Self {
+        // Reserve no blocks, so that the disk is full for root when it is full for other users.
+        let mut mkfs = Command::new("mkfs.ext4");
+        mkfs.args(["-q", "-F", "-m", "0"]);
+        Self::made(size_mb, mkfs, format!("loop,commit={COMMIT_SECONDS}"))
+    }
+
+    /// Like [`Self::new`], with XFS.
+    #[must_use]
+    pub fn with_reflinks(size_mb: u64) -> Self {
+        let mut mkfs = Command::new("mkfs.xfs");
+        mkfs.args(["-q", "-m", "reflink=1"]);
+        Self::made(size_mb, mkfs, "loop,nouuid".to_owned())
+    }
+
+    fn made(size_mb: u64, mut mkfs: Command, options: String) -> Self {
         let temp_dir = tempfile::tempdir().expect("a temporary directory");
         let image = temp_dir.path().join("disk.img");
         let file = fs::File::create(&image).expect("create the disk image");
         file.set_len(size_mb * 1024 * 1024).expect("set the disk image's size");
-        // Reserve no blocks, so that the disk is full for root when it is full for other users.
-        let made = run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(&image));
-        assert_eq!(made.code, 0, "mkfs.ext4: {}", made.err);
-        Self::mounted(image, temp_dir)
+        run(mkfs.arg(&image)).ok();
+        Self::mounted(image, temp_dir, options)
     }
 
     /// Simulates a power cut: mounts a copy of the disk's blocks, without the data that is still only in memory. Freeze
@@ -46,12 +60,12 @@ impl Disk {
         let image = temp_dir.path().join("disk.img");
         let copied = run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&image));
         assert_eq!(copied.code, 0, "cp: {}", copied.err);
-        Self::mounted(image, temp_dir)
+        Self::mounted(image, temp_dir, self.options.clone())
     }
 
-    fn mounted(image: PathBuf, temp_dir: tempfile::TempDir) -> Self {
+    fn mounted(image: PathBuf, temp_dir: tempfile::TempDir, options: String) -> Self {
         let mount = temp_dir.path().join("mount");
-        let disk = Self { image, mount, temp_dir };
+        let disk = Self { options, image, mount, temp_dir };
         disk.mount();
         disk
     }
@@ -109,9 +123,10 @@ impl Disk {
 
     fn mount(&self) {
         fs::create_dir(&self.mount).expect("create the mount point");
-        let options = format!("loop,commit={COMMIT_SECONDS}");
-        let done =
-            run(Command::new("mount").args(["-o", &options]).arg(&self.image).arg(&self.mount));
+        let done = run(Command::new("mount")
+            .args(["-o", &self.options])
+            .arg(&self.image)
+            .arg(&self.mount));
         assert_eq!(done.code, 0, "mount: {}", done.err);
     }
 

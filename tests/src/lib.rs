@@ -27,6 +27,7 @@ pub mod machines;
 pub mod manual;
 pub mod netns;
 pub mod pebble;
+pub mod points;
 pub mod postgres;
 pub mod process;
 pub mod reader;

@@ -93,11 +93,14 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"network") {
         needs.extend([Need::Nodes, Need::WireguardGo]);
     }
-    if all || ["deploy", "busy", "policies"].iter().any(|name| names.contains(name)) {
+    if all || ["daily", "deploy", "busy", "policies"].iter().any(|name| names.contains(name)) {
         needs.extend([Need::Nodes, Need::Buildx, Need::DockerCompose]);
     }
     if all || names.contains(&"gate") {
         needs.extend([Need::Busybox, Need::Nodes, Need::Buildx, Need::Mounts, Need::StandIns]);
+    }
+    if all || names.contains(&"rollback") {
+        needs.extend([Need::Nodes, Need::Buildx, Need::PowerCuts, Need::StandIns]);
     }
     if all || names.contains(&"streams") {
         needs.push(Need::Clients);
@@ -134,14 +137,8 @@ mod tests {
             &[Need::Machines, Need::Nomad, Need::Traefik],
             &[Need::Nodes, Need::WireguardGo],
             &[Need::Nodes, Need::Buildx, Need::DockerCompose],
-            &[
-                Need::Busybox,
-                Need::Nodes,
-                Need::Buildx,
-                Need::Mounts,
-                Need::StandIns,
-                Need::Clients,
-            ],
+            &[Need::Busybox, Need::Nodes, Need::Buildx, Need::Mounts, Need::StandIns],
+            &[Need::Nodes, Need::Buildx, Need::PowerCuts, Need::StandIns, Need::Clients],
             &[Need::Nodes, Need::Mounts, Need::Postgres],
             &[Need::Nodes, Need::Curl, Need::S3, Need::Restic],
             &versus,

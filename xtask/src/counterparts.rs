@@ -127,14 +127,14 @@ pub(crate) fn python_servers() -> Done {
     install("python-servers", &script)
 }
 
-/// Installs `xfsprogs/bin/xfs_io`, unless the machine has one. Debian 13's package enables a timer.
+/// Installs `xfs_io` and `mkfs.xfs` in `xfsprogs/bin`, unless the machine has them. Debian 13's package enables a timer.
 pub(crate) fn xfs_io() -> Done {
     if tools::on_path("xfs_io") {
         return Ok(());
     }
     let script = format!(
         "{UNPACK} unpack_with_libraries '^libicu|^libdevmapper' bookworm xfsprogs
-        wrap root/usr/sbin/xfs_io
+        wrap root/usr/sbin/xfs_io; wrap root/sbin/mkfs.xfs
         bin/xfs_io -V"
     );
     install("xfsprogs", &script)

@@ -73,6 +73,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_deploy::full::life", &[StandIns, DockerCompose]),
     ("hosts_deploy::full::machines", &[StandIns, Machines]),
     ("hosts_deploy::full::moves", &[StandIns, Postgres17, DockerCompose, Image("php")]),
+    ("hosts_deploy::full::points", &[StandIns, PowerCuts]),
     ("hosts_deploy::full::previous", &[PreviousRelease]),
     ("hosts_deploy::full::sqlite", &[Image("php"), Mounts]),
     ("hosts_deploy::full::visitors", &[StandIns, Machines]),

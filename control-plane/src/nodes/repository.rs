@@ -12,6 +12,8 @@ use bytes::Bytes;
 use http::Method;
 use serde::de::DeserializeOwned;
 use skiff_api::image::record::Record;
+use skiff_api::{Key, Kind};
+use skiff_engine::controllers::storage::tasks::DataLocation;
 use skiff_engine::policy::images::ready_nodes;
 use skiff_repository::worker::{Job, Operation};
 use skiff_repository::{BLOB_MAX, MasterKey};
@@ -108,8 +110,14 @@ impl Repository {
     }
 
     /// Sends a snapshot to an agent.
-    async fn send(&self, snapshot_id: &str, agent: Pipe, progress: &Progress) -> io::Result<()> {
-        let operation = Operation::Restore(snapshot_id.parse()?);
+    async fn send(
+        &self,
+        snapshot_id: &str,
+        has_seed: bool,
+        agent: Pipe,
+        progress: &Progress,
+    ) -> io::Result<()> {
+        let operation = Operation::Restore { id: snapshot_id.parse()?, has_seed };
         let running = self.perform(operation, Bytes::new(), Some(agent), progress);
         Box::pin(running).await.map(drop)
     }
@@ -130,17 +138,26 @@ impl Repository {
         self.receive(new, agent, progress).await
     }
 
-    /// Fills a PersistentVolume, which must be a newly reserved copy. After a failure it has no data.
+    /// Fills a PersistentVolume, which must be a newly reserved copy. After a failure it has no data. The node takes what
+    /// it can from the volume `replaced`.
     pub(crate) async fn restore_volume(
         &self,
         snapshot_id: &str,
         volume: &str,
+        replaced: Option<&str>,
         progress: &Progress,
     ) -> io::Result<()> {
         let data = self.transfer.new_copy(volume).await?;
-        let path = format!("/backup{}/write", data.path);
+        let seed = replaced.and_then(|name| {
+            let state = self.transfer.store.state();
+            let found = DataLocation::of(
+                &state.get(&Key::cluster(Kind::PersistentVolume, name))?.to_value(),
+            )?;
+            Some(format!("/{}", found.path.rsplit_once('/')?.1))
+        });
+        let path = format!("/backup{}/write{}", data.path, seed.as_deref().unwrap_or_default());
         let agent = connect(&self.transfer.nodes, &data.node, &path).await?;
-        self.send(snapshot_id, agent, progress).await
+        self.send(snapshot_id, seed.is_some(), agent, progress).await
     }
 
     /// Backs up loaded images through the node that has most of them. It fetches the others first.
@@ -178,7 +195,7 @@ impl Repository {
     ) -> io::Result<()> {
         let node = self.image_node(records)?;
         let agent = self.image_stream(&node, "write", records).await?;
-        self.send(snapshot_id, agent, progress).await
+        self.send(snapshot_id, false, agent, progress).await
     }
 
     fn image_node(&self, records: &[Record]) -> io::Result<String> {

@@ -1,6 +1,7 @@
 //! Runs the agent's and the worker's code against each other and a directory. The `restic` program is the judge.
 
 mod buckets;
+mod changes;
 mod faults;
 mod round_trip;
 mod untrusted;
@@ -19,7 +20,7 @@ use skiff_api::Millis;
 use crate::format::Time;
 use crate::repository::{Repository, unlock};
 use crate::storage::{Access, Directory, Fetch, Kind, Name, Storage};
-use crate::volume::{self, Reader, Space};
+use crate::volume::{self, Memory, Reader, Seed, Space};
 use crate::worker::{Job, Operation, perform};
 use crate::{MasterKey, NewSnapshot, Pruned, Snapshot, Verified};
 
@@ -139,13 +140,25 @@ impl Fixture {
 
     /// Makes a backup in two passes, and calls `between` with the volume after the first.
     fn back_up_with(&self, between: impl FnOnce(&Path) + Send) -> io::Result<Snapshot> {
+        self.back_up_around(&mut None, between, |_| ())
+    }
+
+    /// Also uses and renews `memory`, and calls `after` at the end of the pause.
+    fn back_up_around(
+        &self,
+        memory: &mut Option<Memory>,
+        between: impl FnOnce(&Path) + Send,
+        after: impl FnOnce(&Path) + Send,
+    ) -> io::Result<Snapshot> {
         let (dir, scratch) = (self.path("volume"), self.path(""));
         let result = self.run(Operation::BackUp(described(PATH)), &[], |from, to| {
-            let mut reader = Reader::start(&dir, &scratch, from)?;
+            let mut reader = Reader::start(&dir, &scratch, memory.take(), from)?;
             reader.prepare(to)?;
             between(&dir);
-            reader.capture(Instant::now() + Duration::from_secs(600))?.send(to)?;
-            reader.finish(Some(Duration::from_millis(7)), to)
+            let capture = reader.capture(Instant::now() + Duration::from_secs(600))?;
+            after(&dir);
+            reader.send(capture, to)?;
+            reader.finish(Some(Duration::from_millis(7)), to).map(|kept| *memory = kept)
         });
         Ok(serde_json::from_slice(&result?)?)
     }
@@ -153,22 +166,29 @@ impl Fixture {
     fn back_up(&self) -> io::Result<Snapshot> {
         let (dir, scratch) = (self.path("volume"), self.path(""));
         let result = self.run(Operation::BackUp(described(PATH)), &[], |from, to| {
-            let mut reader = Reader::start(&dir, &scratch, from)?;
+            let mut reader = Reader::start(&dir, &scratch, None, from)?;
             reader.send_all(to)?;
-            reader.finish(None, to)
+            reader.finish(None, to).map(drop)
         });
         Ok(serde_json::from_slice(&result?)?)
     }
 
     /// Restores into `restored/`.
     fn restore(&self, snapshot: &Snapshot) -> io::Result<()> {
+        self.restore_beside(snapshot, None)
+    }
+
+    fn restore_beside(&self, snapshot: &Snapshot, seed: Option<&str>) -> io::Result<()> {
         let dir = self.path("restored");
         drop(fs::remove_dir_all(&dir));
         fs::create_dir(&dir)?;
+        let seed = seed.map(|name| fs::File::open(self.path(name)).ok());
+        let operation = Operation::Restore { id: snapshot.id.parse()?, has_seed: seed.is_some() };
         let agent = |from: &mut dyn Read, to: &mut dyn Write| {
-            volume::unpack(from, &dir, Space::Shared).and_then(|()| volume::confirm(to))
+            let seed = seed.map(|dir| Seed { dir, to: &mut *to });
+            volume::unpack(from, &dir, Space::Shared, seed).and_then(|()| volume::confirm(to))
         };
-        self.run(Operation::Restore(snapshot.id.parse()?), &[], agent).map(drop)
+        self.run(operation, &[], agent).map(drop)
     }
 
     /// Asserts that the snapshot has what is in the volume now.

@@ -7,7 +7,9 @@
 pub mod archive;
 pub(crate) mod chunker;
 mod entry;
+mod memory;
 mod read;
+mod seed;
 mod write;
 
 use std::io::{self, Read, Write};
@@ -19,7 +21,9 @@ use crate::format::Id;
 use crate::format::node::Node;
 use crate::wire;
 pub use entry::Entry;
+pub use memory::Memory;
 pub use read::{Capture, Reader};
+pub use seed::Seed;
 pub use write::{Space, confirm, unpack};
 
 /// Maximum directory depth. Each level holds file descriptors and buffers.
@@ -32,6 +36,10 @@ pub(crate) const IDS_MAX: usize = 1024;
 pub(crate) const HOLE_BYTES: usize = 4 << 20;
 /// The id of such a chunk.
 pub(crate) static HOLE: LazyLock<Id> = LazyLock::new(|| Id::of(&vec![0; HOLE_BYTES]));
+/// From this size, a file is worth a clone, a thread or a question of its own.
+pub(crate) const LARGE_BYTES: u64 = 1 << 20;
+/// The most threads that read one file. More would wait for memory.
+const THREADS_MAX: usize = 8;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
@@ -45,6 +53,10 @@ pub(crate) enum Message {
     Chunk,
     /// To the agent: the current file continues with a hole.
     Hole(u32),
+    /// To an agent with a [`Seed`]: the current file continues with chunks of these lengths, whose ids are the body.
+    Offer(Vec<u32>),
+    /// Its answer: the positions in that list of those that it lacks. They follow as `Chunk`s.
+    Wanted(Vec<usize>),
     Begin(Box<Node>),
     End,
     Progress {
@@ -81,6 +93,30 @@ pub(crate) fn ids(body: &[u8]) -> io::Result<impl Iterator<Item = Id>> {
         (ids, []) => Ok(ids.iter().copied().map(Id)),
         _ => Err(unexpected()),
     }
+}
+
+/// The result of `work` for each item, in order. Each thread has a buffer of its own.
+fn on_all_cores<T: Sync, R: Send>(
+    items: &[T],
+    work: impl Fn(&T, &mut Vec<u8>) -> R + Sync,
+) -> Vec<R> {
+    static THREADS: LazyLock<usize> = LazyLock::new(|| {
+        std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX)
+    });
+    let work_on = |part: &[T]| {
+        let mut buffer = Vec::new();
+        part.iter().map(|item| work(item, &mut buffer)).collect::<Vec<_>>()
+    };
+    let mut parts = items.chunks(items.len().div_ceil(*THREADS).max(1));
+    let own = parts.next().unwrap_or_default();
+    std::thread::scope(|scope| {
+        let others: Vec<_> = parts.map(|part| scope.spawn(|| work_on(part))).collect();
+        let mut results = work_on(own);
+        for thread in others {
+            results.extend(thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
+        results
+    })
 }
 
 pub(crate) fn unexpected() -> io::Error {

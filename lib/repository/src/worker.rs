@@ -47,7 +47,12 @@ pub enum Operation {
     /// Stores the agent's volume, and returns the `Snapshot`.
     BackUp(NewSnapshot),
     /// Sends a snapshot to the agent.
-    Restore(Id),
+    Restore {
+        /// The snapshot.
+        id: Id,
+        /// Whether the agent has a [`Seed`](crate::volume::Seed).
+        has_seed: bool,
+    },
     /// Stores the job's body as a file of the given name, and returns the `Snapshot`.
     StoreFile(NewSnapshot, String),
     /// Returns the content of a snapshot's file.
@@ -157,7 +162,9 @@ pub(crate) fn perform(
     let to = &mut BufWriter::with_capacity(BUFFER_BYTES, agent);
     Ok(match operation {
         Operation::BackUp(new) => to_vec(&backup::volume(repository, &new, from, to)?)?,
-        Operation::Restore(id) => restore::volume(repository, id, from, to).map(|()| Vec::new())?,
+        Operation::Restore { id, has_seed } => {
+            restore::volume(repository, id, has_seed, from, to).map(|()| Vec::new())?
+        }
         Operation::StoreFile(new, name) => to_vec(&backup::file(repository, &new, &name, body)?)?,
         Operation::ReadFile(id, name) => restore::file(repository, id, &name)?,
         Operation::List => {

@@ -119,6 +119,7 @@ impl Agent {
             failed_export: watch::Sender::new(None),
             fence: Arc::clone(&self.fence),
             addresses: Some(Arc::clone(&self.addresses)),
+            backup_memories: Default::default(),
             meter: Default::default(),
             agent_id: self.process.clone(),
             identity: self.identity.clone(),

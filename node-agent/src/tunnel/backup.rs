@@ -2,12 +2,13 @@
 //! The agent never has a repository's password or key.
 //!
 //! - `volumes/NAME/read[/MILLIS]` sends a volume, and pauses its writers for at most that long.
-//! - `volumes/NAME/write` fills a new volume.
+//! - `volumes/NAME/write[/SEED]` fills a new volume, with the unchanged parts from the volume that it will replace.
 //! - `images/all/read` and `images/all/write` do the same for the loaded images whose records start the stream.
 //! - `repositories/NAME` accesses one file of a repository on this node.
 
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -16,7 +17,7 @@ use hyper::body::{Frame, Incoming};
 use skiff_api::Status;
 use skiff_api::volume::is_directory_name;
 use skiff_repository::storage::Directory;
-use skiff_repository::volume::{self, Reader, Space};
+use skiff_repository::volume::{self, Memory, Reader, Seed, Space};
 use skiff_util::Chain;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -28,9 +29,32 @@ use crate::host::priority::in_background;
 use crate::runtime::BlockingArchiveReader;
 use crate::sync::pressure::disks::REPOSITORIES;
 
+/// For how many volumes the last backup is remembered. Each takes three temporary files, with about a hundredth of its size.
+const MEMORIES_MAX: usize = 32;
+
+/// What the last backup of each volume has learned, the oldest first.
+#[derive(Default)]
+pub struct Memories(Mutex<Vec<(String, Memory)>>);
+
+impl Memories {
+    fn take(&self, name: &str) -> Option<Memory> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.extract_if(.., |(other, _)| other == name).map(|(_, memory)| memory).last()
+    }
+
+    fn keep(&self, name: &str, memory: Memory, exists: impl Fn(&str) -> bool) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.retain(|(other, _)| exists(other));
+        if all.len() == MEMORIES_MAX {
+            all.remove(0);
+        }
+        all.push((name.to_owned(), memory));
+    }
+}
+
 enum Task {
     Read { pause_max: Option<Duration> },
-    Write,
+    Write { seed: Option<String> },
     ReadImages,
     WriteImages,
     Repository,
@@ -51,7 +75,10 @@ impl Tunnel {
                 let millis = millis.parse::<u32>().map_err(|_| unknown())?;
                 (name, Task::Read { pause_max: Some(Duration::from_millis(millis.into())) })
             }
-            ["volumes", name, "write"] => (name, Task::Write),
+            ["volumes", name, "write"] => (name, Task::Write { seed: None }),
+            ["volumes", name, "write", seed] if is_directory_name(seed) => {
+                (name, Task::Write { seed: Some(seed.to_owned()) })
+            }
             ["images", name, "read"] => (name, Task::ReadImages),
             ["images", name, "write"] => (name, Task::WriteImages),
             [REPOSITORIES, name] => (name, Task::Repository),
@@ -65,7 +92,7 @@ impl Tunnel {
             let to = &mut BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender));
             let result = match task {
                 Task::Read { pause_max } => this.read_volume(&name, pause_max, &mut from, to),
-                Task::Write => this.write_volume(&name, &mut from, to),
+                Task::Write { seed } => this.write_volume(&name, seed.as_deref(), &mut from, to),
                 Task::ReadImages => this.read_images(&mut from, to),
                 Task::WriteImages => this.write_images(&mut from, to),
                 Task::Repository => this.serve_repository(&name, &mut from, to),
@@ -83,16 +110,16 @@ impl Tunnel {
     fn read_images(&self, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
         let store = &self.copies()?.store;
         let directory = store.export(&read_records(from)?)?;
-        let mut reader = Reader::start(directory.path(), &store.0, from)?;
+        let mut reader = Reader::start(directory.path(), &store.0, None, from)?;
         in_background(|| reader.send_all(to))?;
-        reader.finish(None, to)
+        reader.finish(None, to).map(drop)
     }
 
     fn write_images(&self, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
         let copies = self.copies()?;
         let records = read_records(from)?;
         let directory = copies.store.export(&[])?;
-        volume::unpack(from, directory.path(), Space::Shared)?;
+        volume::unpack(from, directory.path(), Space::Shared, None)?;
         copies.store.import(directory.path(), &records)?;
         copies.changed.notify_one();
         volume::confirm(to)
@@ -123,8 +150,11 @@ impl Tunnel {
             .filter(|_| !source.is_snapshot())
             .or(self.volumes.data_dir())
             .ok_or(io::ErrorKind::NotFound)?;
-        let mut reader = Reader::start(source.dir(), scratch, from)?;
-        let paused = match pause_max.filter(|_| !source.is_snapshot()) {
+        // A snapshot needs no pause, and its times do not tell what has changed.
+        let pause_max = if source.is_snapshot() { None } else { pause_max };
+        let memory = pause_max.and_then(|_| self.backup_memories.take(name));
+        let mut reader = Reader::start(source.dir(), scratch, memory, from)?;
+        let paused = match pause_max {
             None => in_background(|| reader.send_all(to)).map(|()| Duration::ZERO)?,
             Some(limit) => self.read_paused(name, &mut reader, limit, to)?,
         };
@@ -133,7 +163,11 @@ impl Tunnel {
             managed.existing(name)?;
         }
         drop(source);
-        reader.finish(Some(paused).filter(|paused| !paused.is_zero()), to)
+        let memory = reader.finish(Some(paused).filter(|paused| !paused.is_zero()), to)?;
+        if let (Some(memory), Some(_)) = (memory, pause_max) {
+            self.backup_memories.keep(name, memory, |other| managed.existing(other).is_ok());
+        }
+        Ok(())
     }
 
     /// Sends a volume as it is during a pause of its writers. Returns the length of the pause, or fails with `TimedOut`.
@@ -161,13 +195,23 @@ impl Tunnel {
         let pause = runtime.block_on(self.pause_writers(name, limit))?;
         let captured = reader.capture(pause.deadline());
         match (captured, runtime.block_on(pause.resume())) {
-            (Ok(capture), Ok(paused)) => in_background(|| capture.send(to)).map(|()| paused),
+            (Ok(capture), Ok(paused)) => {
+                in_background(|| reader.send(capture, to)).map(|()| paused)
+            }
             (Err(error), _) | (_, Err(error)) => Err(explain(error)),
         }
     }
 
-    fn write_volume(&self, name: &str, from: &mut dyn Read, to: &mut dyn Write) -> io::Result<()> {
-        self.volumes.fill(name, |dir, space| volume::unpack(from, dir, space))?;
+    fn write_volume(
+        &self,
+        name: &str,
+        seed: Option<&str>,
+        from: &mut dyn Read,
+        to: &mut dyn Write,
+    ) -> io::Result<()> {
+        let open = |name| File::open(self.volumes.managed().existing(name).ok()?).ok();
+        let seed = seed.map(|name| Seed { dir: open(name), to: &mut *to });
+        self.volumes.fill(name, |dir, space| volume::unpack(from, dir, space, seed))?;
         volume::confirm(to)
     }
 }

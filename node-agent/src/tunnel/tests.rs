@@ -78,6 +78,7 @@ async fn agent_of(
         fence: Arc::default(),
         volumes: crate::volumes::Volumes::new("/nowhere".as_ref()),
         addresses: None,
+        backup_memories: Default::default(),
         meter: Default::default(),
         agent_id: "id".into(),
         kept_logs: Default::default(),

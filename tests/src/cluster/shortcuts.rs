@@ -7,6 +7,12 @@ use serde_json::{Value, json};
 use super::Cluster;
 
 impl Cluster {
+    /// Kills an agent and its DNS server, so that nothing of Skiff uses the node's directory.
+    pub fn kill_node(&mut self, name: &str) {
+        self.agent(name).kill();
+        super::resolvers::kill_all(&self.temp_dir().join(name));
+    }
+
     /// Adds a user who may edit the namespace `default`.
     #[must_use]
     pub fn editor(&self, name: &str) -> crate::api::Identity {

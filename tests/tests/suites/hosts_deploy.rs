@@ -120,6 +120,7 @@ mod full {
     mod life;
     mod machines;
     mod moves;
+    mod points;
     mod previous;
     mod sqlite;
     mod variables;

@@ -381,7 +381,10 @@ impl Project {
             }
         };
         self.change(note(false)).await?;
-        let restore = || repository.restore_volume(snapshot, &held.volume, &self.progress);
+        let present = self.subject(&self.state(), name).map(|subject| subject.volume);
+        let restore = || {
+            repository.restore_volume(snapshot, &held.volume, present.as_deref(), &self.progress)
+        };
         let writing = when_unlocked(&self.progress, restore);
         claim::fill(&OnLeader { transfer, claim }, &held.volume, writing).await?;
         self.change(note(true)).await.map(drop)

@@ -76,8 +76,10 @@ impl Backups {
                 Value::Null
             }
             Operation::Fill { snapshot, volume } => {
-                when_unlocked(progress, || repository.restore_volume(&snapshot, &volume, progress))
-                    .await?;
+                when_unlocked(progress, || {
+                    repository.restore_volume(&snapshot, &volume, None, progress)
+                })
+                .await?;
                 Value::Null
             }
         })

@@ -16,7 +16,7 @@ use crate::packer::Unpacker;
 use crate::repository::Repository;
 use crate::storage::{Fetch, Kind};
 use crate::trees::{DEPTH_MAX, Tree, Trees};
-use crate::volume::{self, HOLE, Message};
+use crate::volume::{self, HOLE, LARGE_BYTES, Message};
 use crate::{BLOB_MAX, invalid, scratch, wire};
 
 /// The stored size of a window's chunks.
@@ -27,20 +27,27 @@ const WINDOW_MEMORY: usize = 2 << 20;
 const GAP_MAX: u64 = 1 << 20;
 /// A pack is downloaded in ranges of about this size, because one connection does not fill a link with high latency.
 const RANGE_BYTES: u32 = 2 << 20;
+/// How many chunks an agent is asked about at once. Their packs are read once for each such question.
+const OFFERED_MAX: usize = 8192;
 
 enum Item {
     Frame(Vec<u8>),
     Chunk(Located),
 }
 
-/// Takes the head and the body of each frame.
-type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
+/// Who gets a snapshot.
+enum Sink<'a> {
+    /// An agent. With `from`, it has a seed, and is asked which chunks of a large file it lacks.
+    Agent { to: &'a mut dyn Write, from: Option<&'a mut dyn Read> },
+    /// The content of one file.
+    Memory(&'a mut Vec<u8>),
+}
 
 struct Restorer<'a> {
     repository: &'a Repository<'a>,
     index: Index,
     trees: Trees<'a>,
-    sink: &'a mut Sink<'a>,
+    sink: Sink<'a>,
     window: Vec<Item>,
     window_bytes: u64,
     window_memory: usize,
@@ -51,12 +58,12 @@ struct Restorer<'a> {
 pub(crate) fn volume(
     repository: &Repository<'_>,
     snapshot: Id,
+    has_seed: bool,
     from: &mut dyn Read,
     to: &mut dyn Write,
 ) -> io::Result<()> {
-    let sent = send(repository, snapshot, None, &mut |head, body| {
-        to.write_all(head).and_then(|()| to.write_all(body))
-    });
+    let sink = Sink::Agent { to: &mut *to, from: if has_seed { Some(&mut *from) } else { None } };
+    let sent = send(repository, snapshot, None, sink);
     sent.and_then(|()| to.flush()).map_err(|error| volume::explain(error, from))?;
     match volume::receive(from)? {
         (Message::Restored, _) => Ok(()),
@@ -67,7 +74,7 @@ pub(crate) fn volume(
 /// Reads one file.
 pub(crate) fn file(repository: &Repository<'_>, snapshot: Id, name: &str) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    send(repository, snapshot, Some(FileName::new(name)?), &mut |_, body| content.write_all(body))?;
+    send(repository, snapshot, Some(FileName::new(name)?), Sink::Memory(&mut content))?;
     Ok(content)
 }
 
@@ -75,7 +82,7 @@ fn send<'a>(
     repository: &'a Repository<'a>,
     id: Id,
     file: Option<FileName>,
-    sink: &'a mut Sink<'a>,
+    sink: Sink<'a>,
 ) -> io::Result<()> {
     // A restore must work with read-only keys, and beside the lock of a server that is gone. Without a lock, pruning can
     // make it fail, but cannot make it return wrong data.
@@ -136,14 +143,27 @@ impl Restorer<'_> {
             return Err(volume::too_deep());
         }
         let (subtree, is_sparse) = (node.subtree, node.is_sparse);
+        let is_offered = matches!(self.sink, Sink::Agent { from: Some(_), .. })
+            && node.size >= LARGE_BYTES
+            && node.links < 2
+            && !is_sparse;
         self.message(&Message::Begin(node.into()))?;
+        let mut offer = Vec::new();
         while let Some(id) = parent.next_chunk()? {
             let chunk = self.index.require(BlobType::Data, id)?;
-            if is_sparse && id == *HOLE {
+            if is_offered {
+                offer.push(chunk);
+            } else if is_sparse && id == *HOLE {
                 self.message(&Message::Hole(chunk.blob.plain_length()))?
             } else {
                 self.push(Item::Chunk(chunk))?
             }
+            if offer.len() == OFFERED_MAX {
+                self.offer(&std::mem::take(&mut offer))?;
+            }
+        }
+        if !offer.is_empty() {
+            self.offer(&offer)?;
         }
         if let Some(subtree) = subtree {
             let mut tree = self.trees.load(&self.index, subtree)?;
@@ -152,6 +172,28 @@ impl Restorer<'_> {
             }
         }
         self.message(&Message::End)
+    }
+
+    /// Sends those of a file's next chunks that the agent lacks.
+    fn offer(&mut self, chunks: &[Located]) -> io::Result<()> {
+        self.flush()?;
+        let Sink::Agent { to, from: Some(from) } = &mut self.sink else {
+            return Err(volume::unexpected());
+        };
+        let length = |chunk: &Located| chunk.blob.plain_length();
+        let ids: Vec<_> = chunks.iter().map(|chunk| chunk.blob.id.0).collect();
+        wire::write(*to, &Message::Offer(chunks.iter().map(length).collect()), ids.as_flattened())?;
+        to.flush()?;
+        let (Message::Wanted(wanted), _) = volume::receive(*from)? else {
+            return Err(volume::unexpected());
+        };
+        let mut taken_bytes: u64 = chunks.iter().map(length).map(u64::from).sum();
+        for index in wanted {
+            let chunk = chunks.get(index).ok_or_else(volume::unexpected)?;
+            taken_bytes = taken_bytes.saturating_sub(length(chunk).into());
+            self.push(Item::Chunk(*chunk))?;
+        }
+        self.repository.advance(taken_bytes)
     }
 
     fn message(&mut self, message: &Message) -> io::Result<()> {
@@ -234,7 +276,12 @@ impl Restorer<'_> {
                     wire::head(&Message::Chunk, &plain)?
                 }
             };
-            (self.sink)(&head, &plain)?;
+            match &mut self.sink {
+                Sink::Agent { to, .. } => {
+                    to.write_all(&head).and_then(|()| to.write_all(&plain))?
+                }
+                Sink::Memory(content) => content.extend(&plain),
+            }
             self.repository.advance(plain.len() as u64)?;
         }
         Ok(())

@@ -123,8 +123,8 @@ fn the_second_pass_finds_every_change_even_through_a_dirty_mapping() {
 fn a_pause_that_is_too_short_stores_no_snapshot() {
     let fixture = Fixture::new();
     let dir = fixture.path("volume");
-    let result = fixture.run(Operation::BackUp(described(PATH)), &[], |from, to| {
-        Reader::start(&dir, &dir, from)?.capture(Instant::now())?.send(to)
+    let result = fixture.run(Operation::BackUp(described(PATH)), &[], |from, _| {
+        Reader::start(&dir, &dir, None, from)?.capture(Instant::now()).map(drop)
     });
     assert_fails(result, "timed out");
     assert!(fixture.files(Kind::Snapshot).is_empty() && fixture.files(Kind::Lock).is_empty());

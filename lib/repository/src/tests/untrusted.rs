@@ -68,6 +68,7 @@ fn a_restore_never_writes_through_a_symlink() {
                 &mut &*entry("root", "dir", &[&inner]),
                 &fixture.path("volume"),
                 Space::Shared,
+                None,
             ),
             expected,
         );
@@ -82,7 +83,7 @@ fn a_directory_that_is_swapped_with_a_symlink_is_not_followed() {
     fixture.sh("mkdir outside volume/a; echo secret > outside/f; echo own > volume/a/f; ln -s ../outside volume/b");
     let (dir, mut sent) = (fixture.path("volume"), Vec::new());
     let mut reader =
-        Reader::start(&dir, &dir, &mut &*frame(&json!({"Start": {"chunk_bytes": 0}}), &[]))
+        Reader::start(&dir, &dir, None, &mut &*frame(&json!({"Start": {"chunk_bytes": 0}}), &[]))
             .unwrap();
     std::thread::scope(|scope| {
         scope.spawn(|| {

@@ -1,8 +1,8 @@
 //! Reads a volume for a backup, and sends the chunks that its last snapshot lacks.
 //!
 //! For a point-in-time copy, [`Reader::prepare`] sends the data while containers run. [`Reader::capture`] runs while they
-//! are paused: it reads only the files that may have changed, and writes their new chunks to a temporary file. It never
-//! waits for the network.
+//! are paused: it reads only the files that may have changed, and writes their new chunks to a temporary file. Where the
+//! file system has reflinks, it only clones the large ones, which are read afterwards. It never waits for the network.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Read, Seek as _, Write};
@@ -10,12 +10,12 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ring::aead;
-use rustix::fs::SeekFrom;
+use rustix::fs::{SeekFrom, ioctl_ficlone};
 
 use super::entry::{Entry, version};
-use super::{HOLE, HOLE_BYTES, IDS_MAX, Message, chunker};
-use crate::format::{self, Id, Time};
+use super::memory::{Content, Memory};
+use super::{HOLE, HOLE_BYTES, LARGE_BYTES, Message, chunker, on_all_cores};
+use crate::format::{Id, Time};
 use crate::scratch::{self, Table};
 use crate::{context, wire};
 
@@ -28,31 +28,40 @@ const TICK: Duration = Duration::from_millis(100);
 /// ext4, XFS and btrfs. They update a file's ctime at the first write through `mmap` after a sync.
 const TRACKING_FILE_SYSTEMS: [i128; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
+/// The most files that one pause clones. Each takes a file descriptor.
+const CLONES_MAX: usize = 256;
+
 /// The state of one backup on the agent.
 pub struct Reader {
     dir: PathBuf,
     scratch: PathBuf,
-    chunk_bytes: usize,
+    memory: Memory,
     /// The ids of the chunks that the worker has.
     known: Table,
-    /// The ids of the chunks that were read, by their GMAC, which is several times faster than SHA-256.
-    fingerprints: Table,
-    /// Random. Neither it nor a fingerprint leaves the agent, so a pod cannot construct a collision.
-    fingerprint_key: aead::LessSafeKey,
-    /// The versions of the files that need not be read again, with their ranges in `contents`.
-    files: Table,
-    /// Lists of chunk ids.
-    contents: File,
-    content_ids: u32,
     bytes: u64,
-    total: u64,
+    /// The size of the data that this pass has come across.
+    passed_bytes: u64,
     ticked: Instant,
     /// How many files changed while the last pass read them, and the first of them.
     changed: Option<(u64, String)>,
+    has_reflinks: bool,
+    /// How many files this pass has left to their clones.
+    cloned: usize,
 }
 
 /// A volume's state at one time, without the chunks that were sent before.
-pub struct Capture(BufWriter<File>);
+pub struct Capture {
+    frames: BufWriter<File>,
+    /// Each clone, with the position in `frames` at which its content belongs.
+    clones: Vec<(u64, Source)>,
+}
+
+/// A regular file to read.
+struct Source {
+    file: File,
+    length: u64,
+    has_holes: bool,
+}
 
 #[derive(Clone, Copy)]
 enum Pass {
@@ -66,9 +75,30 @@ enum Pass {
     Only,
 }
 
+/// Where a pass writes.
+enum Sink<'a> {
+    Stream(&'a mut dyn Write),
+    Capture(&'a mut Capture),
+}
+
+impl Sink<'_> {
+    fn frames(&mut self) -> &mut dyn Write {
+        match self {
+            Self::Stream(to) => *to,
+            Self::Capture(capture) => &mut capture.frames,
+        }
+    }
+}
+
 impl Reader {
-    /// Receives what the worker already has, and measures the volume. Temporary files are created in `scratch`.
-    pub fn start(dir: &Path, scratch: &Path, from: &mut dyn Read) -> io::Result<Self> {
+    /// Receives what the worker already has. `memory` is that of the volume's previous backup. Temporary files are
+    /// created in `scratch`.
+    pub fn start(
+        dir: &Path,
+        scratch: &Path,
+        memory: Option<Memory>,
+        from: &mut dyn Read,
+    ) -> io::Result<Self> {
         let mut known = Table::new(scratch)?;
         let previous = loop {
             match super::receive(from)? {
@@ -79,37 +109,39 @@ impl Reader {
                 _ => return Err(super::unexpected()),
             }
         };
-        let mut reader = Self::new(dir, scratch)?;
-        reader.known = known;
-        reader.chunk_bytes = chunker::size(reader.total, previous);
-        Ok(reader)
+        // A new repository takes its chunk size from the volume's present size.
+        let fits = |memory: &Memory| {
+            previous > 0 && memory.chunk_bytes == chunker::size(memory.total, previous)
+        };
+        let memory = memory.filter(fits).map_or_else(|| measured(dir, scratch, previous), Ok)?;
+        Self::with(dir, scratch, memory, known)
     }
 
     /// A reader that sends every chunk.
     pub fn new(dir: &Path, scratch: &Path) -> io::Result<Self> {
-        let mut total = 0;
-        measure(&Entry::root(dir)?, &mut total)?;
-        let key = aead::UnboundKey::new(&aead::AES_128_GCM, &format::random::<16>()?);
+        Self::with(dir, scratch, measured(dir, scratch, 0)?, Table::new(scratch)?)
+    }
+
+    fn with(dir: &Path, scratch: &Path, memory: Memory, known: Table) -> io::Result<Self> {
+        let probe = scratch::file(scratch)?;
+        let is_same_disk = probe.metadata()?.dev() == dir.metadata()?.dev();
         Ok(Self {
             dir: dir.to_owned(),
             scratch: scratch.to_owned(),
-            chunk_bytes: chunker::size(total, 0),
-            known: Table::new(scratch)?,
-            fingerprints: Table::new(scratch)?,
-            fingerprint_key: aead::LessSafeKey::new(key.map_err(crate::invalid)?),
-            files: Table::new(scratch)?,
-            contents: scratch::file(scratch)?,
-            content_ids: 0,
+            memory,
+            known,
             bytes: 0,
-            total,
+            passed_bytes: 0,
             ticked: Instant::now(),
             changed: None,
+            has_reflinks: is_same_disk && ioctl_ficlone(scratch::file(scratch)?, probe).is_ok(),
+            cloned: 0,
         })
     }
 
     /// Sends a volume that nothing writes to, in one pass.
     pub fn send_all(&mut self, to: &mut dyn Write) -> io::Result<()> {
-        self.visit(&Entry::root(&self.dir)?, Pass::Only, to)
+        self.pass(Pass::Only, Sink::Stream(to))
     }
 
     /// Sends the volume's chunks while it is in use. Returns how long its last pass took.
@@ -123,7 +155,7 @@ impl Reader {
                 // A write to a mapped page that is already dirty changes no timestamp. Syncing makes all pages clean.
                 rustix::fs::syncfs(&root.file)?;
             }
-            self.visit(&root, Pass::Prepare { stable_before }, to)?;
+            self.pass(Pass::Prepare { stable_before }, Sink::Stream(to))?;
             to.flush()?;
             took = started.elapsed();
             if took < CATCH_UP_AFTER {
@@ -135,27 +167,44 @@ impl Reader {
 
     /// Does the work of [`Self::capture`] while the writers run, and keeps nothing. It fails with `TimedOut` where that would.
     pub fn rehearse(&mut self, deadline: Instant) -> io::Result<()> {
-        self.visit(&Entry::root(&self.dir)?, Pass::Paused { deadline }, &mut io::sink())
+        self.pass(Pass::Paused { deadline }, Sink::Stream(&mut io::sink()))
     }
 
     /// Records the volume while its writers are paused. Fails with `TimedOut` at the deadline. After a failure, the
     /// reader must not be used again.
     pub fn capture(&mut self, deadline: Instant) -> io::Result<Capture> {
-        let mut spool = BufWriter::new(scratch::file(&self.scratch)?);
+        let frames = BufWriter::new(scratch::file(&self.scratch)?);
+        let mut capture = Capture { frames, clones: Vec::new() };
         self.changed = None;
-        self.visit(&Entry::root(&self.dir)?, Pass::Paused { deadline }, &mut spool)?;
+        self.pass(Pass::Paused { deadline }, Sink::Capture(&mut capture))?;
         match &self.changed {
-            None => Ok(Capture(spool)),
+            None => Ok(capture),
             Some((_, path)) => Err(io::Error::other(format!(
                 "{path} changed while the volume's containers were paused; stop the other process that writes to it"
             ))),
         }
     }
 
-    /// Completes the backup. Without this call, the worker stores no snapshot.
-    pub fn finish(self, paused: Option<Duration>, to: &mut dyn Write) -> io::Result<()> {
+    /// Sends what was recorded, and the content of its clones.
+    pub fn send(&mut self, capture: Capture, to: &mut dyn Write) -> io::Result<()> {
+        let mut frames = scratch::rewound(capture.frames)?;
+        let mut sent = 0;
+        for (position, clone) in capture.clones {
+            sent += io::copy(&mut (&mut frames).take(position - sent), to)?;
+            let content = self.read(&clone, Pass::Prepare { stable_before: i64::MIN }, to)?;
+            self.memory.each_frame(content, |ids| wire::write(to, &Message::Ids, ids))?;
+        }
+        io::copy(&mut frames, to).map(drop)
+    }
+
+    /// Completes the backup. Without this call, the worker stores no snapshot. Returns what the next one can use.
+    pub fn finish(
+        mut self,
+        paused: Option<Duration>,
+        to: &mut dyn Write,
+    ) -> io::Result<Option<Memory>> {
         let sent = Message::Sent {
-            chunk_bytes: self.chunk_bytes,
+            chunk_bytes: self.memory.chunk_bytes,
             paused_millis: paused.and_then(|paused| paused.as_millis().try_into().ok()),
             warning: self.changed.map(|(count, first)| match count {
                 1 => format!("{first} changed while it was read"),
@@ -163,7 +212,9 @@ impl Reader {
             }),
         };
         wire::write(to, &sent, &[])?;
-        to.flush()
+        to.flush()?;
+        self.memory.total = self.passed_bytes;
+        Ok(self.memory.kept())
     }
 
     fn tick(&mut self, pass: Pass, to: &mut dyn Write) -> io::Result<()> {
@@ -176,55 +227,111 @@ impl Reader {
         }
         self.ticked = now;
         scratch::check_space(&self.scratch, 0)?;
-        let (bytes, total) = (self.bytes.min(self.total), self.total);
-        wire::write(to, &Message::Progress { bytes, total }, &[])?;
+        let total = self.memory.total;
+        wire::write(to, &Message::Progress { bytes: self.bytes.min(total), total }, &[])?;
         to.flush()
     }
 
-    fn visit(&mut self, entry: &Entry, pass: Pass, to: &mut dyn Write) -> io::Result<()> {
-        self.tick(pass, to)?;
-        let failed = |error| context(format_args!("cannot back up {}", entry.shown()), &error);
-        let [first, end, has_holes, ..] = if entry.meta.is_file() {
-            scratch::from_value(self.content(entry, pass, to).map_err(failed)?)
-        } else {
-            [0; 8]
-        };
-        if matches!(pass, Pass::Prepare { .. }) {
-            return entry.children(&mut |child| self.visit(child, pass, to));
-        }
-        let mut node = entry.node().map_err(failed)?;
-        node.is_sparse = has_holes == 1;
-        wire::write(to, &Message::Begin(node.into()), &[])?;
-        for start in (first..end).step_by(IDS_MAX) {
-            let mut ids = vec![0; IDS_MAX.min((end - start) as usize) * size_of::<Id>()];
-            self.contents.read_exact_at(&mut ids, u64::from(start) * size_of::<Id>() as u64)?;
-            wire::write(to, &Message::Ids, &ids)?;
-        }
-        entry.children(&mut |child| self.visit(child, pass, to))?;
-        wire::write(to, &Message::End, &[])
+    fn pass(&mut self, pass: Pass, mut sink: Sink<'_>) -> io::Result<()> {
+        self.passed_bytes = 0;
+        self.cloned = 0;
+        self.visit(&Entry::root(&self.dir)?, pass, &mut sink)
     }
 
-    /// Returns a file's range in `contents` and whether it has holes. Reads it unless it is known to be unchanged.
-    fn content(&mut self, entry: &Entry, pass: Pass, to: &mut dyn Write) -> io::Result<[u8; 32]> {
-        let before = version(&entry.meta);
-        if let Some(content) = self.files.get(&before)? {
-            return Ok(content);
-        }
-        let (file, first) = (entry.open()?, self.content_ids);
-        let (length, has_holes) = (entry.meta.len(), entry.has_holes(&file));
-        if has_holes || chunker::is_paged(length) {
-            self.read_paged(&file, length, pass, to)?
+    fn visit(&mut self, entry: &Entry, pass: Pass, sink: &mut Sink<'_>) -> io::Result<()> {
+        self.tick(pass, sink.frames())?;
+        self.passed_bytes = self.passed_bytes.saturating_add(entry.data_bytes());
+        let failed = |error| context(format_args!("cannot back up {}", entry.shown()), &error);
+        let (content, clone) = if entry.meta.is_file() {
+            self.content(entry, pass, sink.frames()).map_err(failed)?
         } else {
-            self.read_stream(&file, length, pass, to)?
+            (Content::default(), None)
+        };
+        if matches!(pass, Pass::Prepare { .. }) {
+            return entry.children(&mut |child| self.visit(child, pass, sink));
         }
-        let content = scratch::to_value(&[first, self.content_ids, has_holes.into()]);
-        if version(&file.metadata()?) != before {
+        let mut node = entry.node().map_err(failed)?;
+        node.is_sparse = content.has_holes;
+        wire::write(sink.frames(), &Message::Begin(node.into()), &[])?;
+        if let (Some(clone), Sink::Capture(capture)) = (clone, &mut *sink) {
+            capture.clones.push((capture.frames.stream_position()?, clone));
+        }
+        self.memory.each_frame(content, |ids| wire::write(sink.frames(), &Message::Ids, ids))?;
+        entry.children(&mut |child| self.visit(child, pass, sink))?;
+        wire::write(sink.frames(), &Message::End, &[])
+    }
+
+    /// A file's content, or else its clone. Reads it unless it is known to be unchanged.
+    fn content(
+        &mut self,
+        entry: &Entry,
+        pass: Pass,
+        to: &mut dyn Write,
+    ) -> io::Result<(Content, Option<Source>)> {
+        let before = version(&entry.meta);
+        if let Some(content) = self.remembered(&before)? {
+            return Ok((content, None));
+        }
+        let file = entry.open()?;
+        let source = Source { length: entry.meta.len(), has_holes: entry.has_holes(&file), file };
+        let is_stable =
+            matches!(pass, Pass::Prepare { stable_before } if entry.meta.ctime() < stable_before);
+        let is_left = self.has_reflinks && source.length >= LARGE_BYTES && self.cloned < CLONES_MAX;
+        let clone = match pass {
+            // The pause would clone it anyway.
+            Pass::Prepare { .. } if is_left && !is_stable && self.clone_of(&source)?.is_some() => {
+                return Ok((Content::default(), None));
+            }
+            Pass::Paused { .. } if is_left => self.clone_of(&source)?,
+            Pass::Prepare { .. } | Pass::Paused { .. } | Pass::Only => None,
+        };
+        let content = match clone {
+            Some(_) => Content { has_holes: source.has_holes, ..Content::default() },
+            None => self.read(&source, pass, to)?,
+        };
+        if version(&source.file.metadata()?) != before {
             self.changed.get_or_insert_with(|| (0, entry.shown())).0 += 1;
-        } else if matches!(pass, Pass::Prepare { stable_before } if entry.meta.ctime() < stable_before)
-        {
-            self.files.set(&before, content)?;
+        } else if is_stable {
+            self.memory.remember(&before, content)?;
         }
-        Ok(content)
+        Ok((content, clone))
+    }
+
+    /// The content of an unchanged file, if the worker has all of it. That of an earlier backup may have been another.
+    fn remembered(&mut self, version: &Id) -> io::Result<Option<Content>> {
+        let content = self.memory.content(version)?;
+        let Some(earlier) = content.filter(|content| content.backup != self.memory.backup) else {
+            return Ok(content);
+        };
+        let mut is_known = true;
+        self.memory.each_frame(earlier, |ids| {
+            for id in super::ids(ids)? {
+                is_known &= self.known.get(&id)?.is_some();
+            }
+            Ok(())
+        })?;
+        if is_known {
+            self.memory.remember(version, earlier)?;
+        }
+        Ok(is_known.then_some(earlier))
+    }
+
+    /// `None` if this file cannot be cloned, as one without copy-on-write on btrfs.
+    fn clone_of(&mut self, source: &Source) -> io::Result<Option<Source>> {
+        let file = scratch::file(&self.scratch)?;
+        let is_cloned = ioctl_ficlone(&file, &source.file).is_ok();
+        self.cloned += usize::from(is_cloned);
+        Ok(is_cloned.then_some(Source { file, ..*source }))
+    }
+
+    fn read(&mut self, source: &Source, pass: Pass, to: &mut dyn Write) -> io::Result<Content> {
+        let first = self.memory.id_count;
+        if source.has_holes || chunker::is_paged(source.length) {
+            self.read_paged(&source.file, source.length, pass, to)?;
+        } else {
+            self.read_stream(&source.file, source.length, pass, to)?;
+        }
+        Ok(Content { first, end: self.memory.id_count, has_holes: source.has_holes, backup: 0 })
     }
 
     fn read_paged(
@@ -234,7 +341,8 @@ impl Reader {
         pass: Pass,
         to: &mut dyn Write,
     ) -> io::Result<()> {
-        let mut chunk = Vec::with_capacity(self.chunk_bytes);
+        let chunk_bytes = self.memory.chunk_bytes;
+        let mut chunk = Vec::with_capacity(chunk_bytes);
         for start in (0..length).step_by(HOLE_BYTES) {
             let end = start + HOLE_BYTES as u64;
             let is_hole = match rustix::fs::seek(file, SeekFrom::Data(start)) {
@@ -248,10 +356,17 @@ impl Reader {
                 self.append(*HOLE, pass, to)?;
                 continue;
             }
-            rustix::fs::seek(file, SeekFrom::Start(start))?;
-            for position in (start..end.min(length)).step_by(self.chunk_bytes) {
-                let wanted = (length - position).min(self.chunk_bytes as u64);
+            let positions: Vec<_> = (start..end.min(length)).step_by(chunk_bytes).collect();
+            let mut recognized = self.recognize(file, length, &positions, pass).into_iter();
+            for position in positions {
+                if let Some(id) = recognized.next().flatten() {
+                    self.bytes += chunk_bytes as u64;
+                    self.append(id, pass, to)?;
+                    continue;
+                }
+                rustix::fs::seek(file, SeekFrom::Start(position))?;
                 chunk.clear();
+                let wanted = (length - position).min(chunk_bytes as u64);
                 if (&mut file).take(wanted).read_to_end(&mut chunk)? == 0 {
                     return Ok(());
                 }
@@ -259,6 +374,26 @@ impl Reader {
             }
         }
         Ok(())
+    }
+
+    /// The ids of the chunks at these positions that the worker has. While writers wait, all cores look them up.
+    fn recognize(
+        &self,
+        file: &File,
+        length: u64,
+        positions: &[u64],
+        pass: Pass,
+    ) -> Vec<Option<Id>> {
+        if !matches!(pass, Pass::Paused { .. }) || length < LARGE_BYTES {
+            return Vec::new();
+        }
+        on_all_cores(positions, |position, chunk| {
+            chunk.resize(self.memory.chunk_bytes, 0);
+            file.read_exact_at(chunk, *position).ok()?;
+            let id =
+                Id(self.memory.fingerprints.get(&self.memory.fingerprint(chunk).ok()?).ok()??);
+            self.known.get(&id).ok()?.map(|_| id)
+        })
     }
 
     fn read_stream(
@@ -269,11 +404,12 @@ impl Reader {
         to: &mut dyn Write,
     ) -> io::Result<()> {
         file.rewind()?;
-        let longest = chunker::STRETCH_MAX * self.chunk_bytes;
+        let chunk_bytes = self.memory.chunk_bytes;
+        let longest = chunker::STRETCH_MAX * chunk_bytes;
         let (mut rest, mut buffer) = (file.take(length), Vec::with_capacity(longest));
         loop {
             (&mut rest).take((longest - buffer.len()) as u64).read_to_end(&mut buffer)?;
-            let chunk = chunker::first(&buffer, self.chunk_bytes);
+            let chunk = chunker::first(&buffer, chunk_bytes);
             if chunk.is_empty() {
                 return Ok(());
             }
@@ -285,15 +421,12 @@ impl Reader {
     fn chunk(&mut self, chunk: &[u8], pass: Pass, to: &mut dyn Write) -> io::Result<()> {
         let fingerprint = match pass {
             Pass::Only => None,
-            Pass::Prepare { .. } | Pass::Paused { .. } => Some(self.fingerprint(chunk)?),
+            Pass::Prepare { .. } | Pass::Paused { .. } => Some(self.memory.fingerprint(chunk)?),
         };
         self.bytes += chunk.len() as u64;
-        if let Some(fingerprint) = fingerprint
-            && let Some(id) = self.fingerprints.get(&fingerprint)?
-        {
-            return self.append(Id(id), pass, to);
-        }
-        let id = Id::of(chunk);
+        let seen = fingerprint.map(|fingerprint| self.memory.fingerprints.get(&fingerprint));
+        let seen = seen.transpose()?.flatten();
+        let id = seen.map_or_else(|| Id::of(chunk), Id);
         let is_new = match pass {
             // Adding to a table can make it grow, which would lengthen the pause.
             Pass::Paused { .. } => self.known.get(&id)?.is_none(),
@@ -302,35 +435,24 @@ impl Reader {
         if is_new {
             wire::write(to, &Message::Chunk, chunk)?;
         }
-        if let (Some(fingerprint), Pass::Prepare { .. }) = (fingerprint, pass) {
-            self.fingerprints.set(&fingerprint, id.0)?;
+        if let (Some(fingerprint), None, Pass::Prepare { .. }) = (fingerprint, seen, pass) {
+            self.memory.fingerprints.set(&fingerprint, id.0)?;
         }
         self.append(id, pass, to)
     }
 
-    fn fingerprint(&self, chunk: &[u8]) -> io::Result<Id> {
-        // Nothing is encrypted and no tag is disclosed, so a constant nonce is safe.
-        let nonce = aead::Nonce::assume_unique_for_key([0; aead::NONCE_LEN]);
-        let tag =
-            self.fingerprint_key.seal_in_place_separate_tag(nonce, aead::Aad::from(chunk), &mut []);
-        Ok(Id::of(tag.map_err(crate::invalid)?.as_ref()))
-    }
-
     fn append(&mut self, id: Id, pass: Pass, to: &mut dyn Write) -> io::Result<()> {
-        self.contents.write_all(&id.0)?;
-        self.content_ids = format::length(u64::from(self.content_ids) + 1)?;
+        self.memory.append(id)?;
         self.tick(pass, to)
     }
 }
 
-impl Capture {
-    /// Sends what was recorded.
-    pub fn send(self, to: &mut dyn Write) -> io::Result<()> {
-        io::copy(&mut scratch::rewound(self.0)?, to).map(drop)
-    }
-}
-
-fn measure(entry: &Entry, total: &mut u64) -> io::Result<()> {
-    *total = total.saturating_add(entry.data_bytes());
-    entry.children(&mut |child| measure(child, total))
+/// A new memory for a volume. `previous` is the chunk size of its last snapshot.
+fn measured(dir: &Path, scratch: &Path, previous: usize) -> io::Result<Memory> {
+    let mut total = 0_u64;
+    Entry::root(dir)?.walk(&mut |entry| {
+        total = total.saturating_add(entry.data_bytes());
+        Ok(())
+    })?;
+    Memory::new(scratch, total, chunker::size(total, previous))
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 
+use super::seed::{Former, Seed};
 use super::{DEPTH_MAX, Message, receive, unexpected};
 use crate::format::Time;
 use crate::format::node::{Attribute, Node, Type};
@@ -29,21 +30,30 @@ pub enum Space {
     Dedicated,
 }
 
-struct Unpacker<'a> {
+struct Unpacker<'a, 'b> {
     from: &'a mut dyn Read,
     root: &'a Path,
     space: Space,
     /// A directory with a link to each file that has several, named after its inode in the snapshot.
     links: &'a Path,
+    seed: Option<Seed<'b>>,
+    /// The path of the current entry within the volume.
+    within: PathBuf,
 }
 
-/// Unpacks a volume into an empty directory that no container has mounted.
-pub fn unpack(from: &mut dyn Read, root: &Path, space: Space) -> io::Result<()> {
+/// Unpacks a volume into an empty directory that no container has mounted. The worker knows whether there is a `seed`.
+pub fn unpack(
+    from: &mut dyn Read,
+    root: &Path,
+    space: Space,
+    seed: Option<Seed<'_>>,
+) -> io::Result<()> {
     let (Message::Begin(node), _) = receive(from)? else {
         return Err(unexpected());
     };
     let links = tempfile::Builder::new().rand_bytes(24).tempdir_in(root)?;
-    Unpacker { from, root, space, links: links.path() }.directory(root, 0)?;
+    Unpacker { from, root, space, links: links.path(), seed, within: PathBuf::new() }
+        .directory(root, 0)?;
     links.close()?;
     set_metadata(&root.join("."), &node)
 }
@@ -54,7 +64,7 @@ pub fn confirm(to: &mut dyn Write) -> io::Result<()> {
     to.flush()
 }
 
-impl Unpacker<'_> {
+impl Unpacker<'_, '_> {
     fn next(&mut self) -> io::Result<(Message, Vec<u8>)> {
         let (message, body) = receive(self.from)?;
         if self.space == Space::Shared {
@@ -79,11 +89,13 @@ impl Unpacker<'_> {
             let path = handle.join(OsStr::from_bytes(node.name.bytes()));
             let failed = |error| context(format_args!("cannot restore {}", node.name), &error);
             let file = self.create(&path, &node).map_err(failed)?;
+            self.within.push(OsStr::from_bytes(node.name.bytes()));
             if node.kind == Type::Dir {
                 self.directory(&path, depth + 1)?
             } else {
                 self.content(file.as_ref(), node.is_sparse).map_err(failed)?
             }
+            self.within.pop();
             // After the content: a new entry changes its directory's time, and inherits its default ACL.
             set_metadata(&path, &node).map_err(failed)?;
         }
@@ -109,12 +121,48 @@ impl Unpacker<'_> {
         Ok(None)
     }
 
+    /// Writes the chunks of an offer, and returns their length.
+    fn offered(
+        &mut self,
+        file: &File,
+        former: &mut Option<Former>,
+        position: u64,
+        offer: (&[u32], &[u8]),
+    ) -> io::Result<u64> {
+        let bytes = offer.0.iter().copied().map(u64::from).sum();
+        let seed = self.seed.as_mut().ok_or_else(unexpected)?;
+        if former.is_none() && position > 0 {
+            return Err(unexpected());
+        }
+        let former = former.get_or_insert_with(|| seed.former(&self.within, file));
+        if self.space == Space::Shared && !matches!(former, Former::Cloned) {
+            scratch::check_space(self.root, bytes)?;
+        }
+        for (position, length) in seed.take(file, former, position, offer)? {
+            match self.next()? {
+                (Message::Chunk, chunk) if chunk.len() == length => {
+                    file.write_all_at(&chunk, position)?
+                }
+                _ => return Err(unexpected()),
+            }
+        }
+        Ok(bytes)
+    }
+
     fn content(&mut self, file: Option<&File>, is_sparse: bool) -> io::Result<()> {
         let mut position = 0_u64;
+        let mut former = None;
         loop {
             let (message, chunk) = self.next()?;
             match (message, file) {
-                (Message::End, Some(file)) if is_sparse => return file.set_len(position),
+                (Message::Offer(lengths), Some(file)) if !is_sparse => {
+                    position += self.offered(file, &mut former, position, (&lengths, &chunk))?;
+                    continue;
+                }
+                // A clone may be longer.
+                (Message::End, Some(file)) if is_sparse || former.is_some() => {
+                    return file.set_len(position);
+                }
                 (Message::End, _) => return Ok(()),
                 (Message::Hole(bytes), _) if is_sparse => position += u64::from(bytes),
                 (Message::Chunk, None) => {}

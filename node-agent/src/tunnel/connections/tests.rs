@@ -105,6 +105,7 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
         fence: Arc::default(),
         volumes: crate::volumes::Volumes::new("/nowhere".as_ref()),
         addresses: None,
+        backup_memories: Default::default(),
         meter: Default::default(),
         agent_id: "id".into(),
         kept_logs: Default::default(),

@@ -28,7 +28,7 @@ fn captured(dir: &Path, before: impl FnOnce(), after: impl FnOnce()) -> Vec<u8> 
     before();
     let capture = reader.capture(Instant::now() + Duration::from_secs(600)).unwrap();
     after();
-    capture.send(&mut spool).unwrap();
+    reader.send(capture, &mut spool).unwrap();
     let mut bytes = Vec::new();
     spool.pack(Millis(7000), Duration::ZERO, &mut bytes).unwrap();
     bytes
