@@ -153,12 +153,22 @@ fn shown(route: &Route, catalog: &Catalog, requests: &[RouteRequests]) -> Value 
         "trouble": why,
         "medianMillis": latest.map(|of| of.median_millis),
         "slowestMillis": latest.map(|of| of.slowest_millis),
+        "failed": latest.map(failed),
         "canary": canary.map(format_canary),
         "canaryStatus": canary.and_then(|canary| {
             let status = canary.auto.as_ref()?.status.as_ref()?;
             Some(status.to_string())
         }),
     })
+}
+
+/// How many of the latest requests have got a 5xx, as in `3/32`.
+fn failed(requests: &RouteRequests) -> String {
+    let count = |least: u16| -> u32 {
+        let statuses = requests.statuses.iter().filter(|(status, _)| *status >= least);
+        statuses.map(|(_, count)| count).sum()
+    };
+    format!("{}/{}", count(500), count(0))
 }
 
 /// Formats a canary as `shop/cart-2:80 10%`, followed by its phase if it is automatic.
@@ -185,6 +195,7 @@ fn text(routes: &[Value]) -> String {
         "INGRESS",
         "MEDIAN",
         "SLOWEST",
+        "FAILED",
         "TROUBLE",
     ];
     let mut table = Table::new(&headings);
@@ -219,15 +230,15 @@ mod tests {
         let (table, notes) = route::build(&[ingress], &[]);
         assert!(notes.is_empty());
         let requests = json!([{"namespace": "shop", "ingress": "front", "service": "cart",
-            "medianMillis": 12, "slowestMillis": 4020}]);
+            "statuses": [[200, 9], [502, 3]], "medianMillis": 12, "slowestMillis": 4020}]);
         let requests: Vec<_> = serde_json::from_value(requests).unwrap();
         let routes: Vec<_> =
             table.routes.iter().map(|route| shown(route, &Catalog::default(), &requests)).collect();
         assert_data_eq!(
             text(&routes),
             str![[r#"
-HOST           PATH    MATCH    SERVICE        ENDPOINTS   CANARY   INGRESS      MEDIAN   SLOWEST   TROUBLE
-shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   12ms     4.0s      the service does not exist
+HOST           PATH    MATCH    SERVICE        ENDPOINTS   CANARY   INGRESS      MEDIAN   SLOWEST   FAILED   TROUBLE
+shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   12ms     4.0s      3/12     the service does not exist
 
 "#]]
         );

@@ -338,7 +338,10 @@ impl Messages {
 
     /// The last message that is not a request.
     pub(crate) fn last(&self) -> Option<String> {
-        let last = self.0.iter().rfind(|message| !is_request(&message.text))?;
+        let is_other = |Message { text, .. }: &&Message| {
+            !is_request(text) && !text.starts_with("GET /") && !text.contains("method=")
+        };
+        let last = self.0.iter().rfind(is_other)?;
         Some(quoted(last))
     }
 

@@ -158,6 +158,32 @@ pub fn survey_without_secrets(context: Context<'_>, only: Option<&str>) -> Statu
     })
 }
 
+/// The entries for the outcome of each root, the worst first.
+fn findings_of(roots: &[Option<&Key>], outcomes: &[Outcome]) -> Vec<Entry> {
+    let found = || roots.iter().copied().zip(outcomes);
+    let problems = found()
+        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |problem| (root, problem)))
+        .filter(|(_, problem)| !problem.is_passing());
+    // An error beside an alarm is usually its echo.
+    let troubled = problems.clone().filter(|(_, problem)| problem.is_alarming());
+    let troubled: BTreeSet<_> = troubled.map(|(_, problem)| &problem.object.namespace).collect();
+    let suspicions = found()
+        .flat_map(|(root, outcome)| outcome.suspicions.iter().map(move |problem| (root, problem)))
+        .filter(|(_, of)| !of.symptoms.is_empty() && !troubled.contains(&of.object.namespace));
+    let mut findings =
+        fold(entries(problems.clone().chain(suspicions)), problems.map(|(_, problem)| problem));
+    findings.sort_by_key(|entry| {
+        (entry.finding.severity, !entry.is_suspicion(), entry.finding.cause == Cause::RepeatedError)
+    });
+    // A route and its service's workload lead to the same cause.
+    let mut named = BTreeSet::new();
+    findings.retain(|Entry { finding, root_cause, service, .. }| {
+        let is_new = named.insert((finding.object.namespace.clone(), service.clone(), *root_cause));
+        is_new || service.is_none() || *root_cause != Some(finding.cause)
+    });
+    findings
+}
+
 fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome)) -> Status {
     let viewer = context.viewer;
     let state = &viewer.state;
@@ -187,21 +213,7 @@ fn survey_with(context: Context<'_>, only: Option<&str>, redact: fn(&mut Outcome
             .collect(),
     });
     outcomes.iter_mut().for_each(redact);
-    let found = || roots.iter().copied().zip(&outcomes);
-    let problems = found()
-        .flat_map(|(root, outcome)| outcome.problems.iter().map(move |problem| (root, problem)))
-        .filter(|(_, problem)| !problem.is_passing());
-    // An error beside an alarm is usually its echo.
-    let troubled = problems.clone().filter(|(_, problem)| problem.is_alarming());
-    let troubled: BTreeSet<_> = troubled.map(|(_, problem)| &problem.object.namespace).collect();
-    let suspicions = found()
-        .flat_map(|(root, outcome)| outcome.suspicions.iter().map(move |problem| (root, problem)))
-        .filter(|(_, of)| !of.symptoms.is_empty() && !troubled.contains(&of.object.namespace));
-    let mut findings =
-        fold(entries(problems.clone().chain(suspicions)), problems.map(|(_, problem)| problem));
-    findings.sort_by_key(|entry| {
-        (entry.finding.severity, !entry.is_suspicion(), entry.finding.cause == Cause::RepeatedError)
-    });
+    let findings = findings_of(&roots, &outcomes);
     let unchecked: BTreeSet<_> =
         outcomes.into_iter().flat_map(|outcome| outcome.unchecked).collect();
     let unchecked = notes(scope.unchecked().chain(unchecked));

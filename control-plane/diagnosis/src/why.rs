@@ -144,7 +144,7 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
     }
     let mut classifier = Classifier::new(context, state, purpose);
     classifier.is_thorough &= question.includes_routes;
-    classifier
+    let mut outcome = classifier
         .classify(&[key], |key| {
             let mut found = classifier.examine(key, question.client.as_ref());
             if question.includes_routes && question.client.is_none() {
@@ -158,7 +158,28 @@ fn answer(context: Context<'_>, state: &State, question: &Question, purpose: Pur
             found
         })
         .pop()
-        .unwrap_or_default()
+        .unwrap_or_default();
+    if outcome.problems.is_empty() && question.includes_routes && purpose == Purpose::Question {
+        outcome.problems = blames(context, state, key).unwrap_or_default();
+    }
+    outcome
+}
+
+/// The problems of a service's project that were followed to that service.
+fn blames(context: Context<'_>, state: &State, service: &Key) -> Option<Vec<Problem>> {
+    let workload = state.get(service).filter(|object| object.kind() == Kind::Deployment)?;
+    let project = workload.meta().labels.get(release::COMPOSE_PROJECT)?;
+    let record = release::key(Kind::ConfigMap, &service.namespace, project);
+    project_of(state, &record)?;
+    let pods = skiff_engine::object::owners::pods(state, workload);
+    let pods: Vec<_> = pods.map(|pod| Reference::from(pod.key())).collect();
+    let signature = format!("{} | ", service.name);
+    let mut problems = survey(context, state, &record, Purpose::Question).problems;
+    problems.retain(|problem| {
+        problem.chain.iter().any(|step| pods.contains(step))
+            || problem.related.iter().any(|line| line.starts_with(&signature))
+    });
+    Some(problems)
 }
 
 /// The project whose record of releases has this key.
@@ -176,6 +197,8 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
     let mut roots = scope.roots(scope.purpose());
     let label = |root: &Key| state.get(root)?.meta().labels.get(release::COMPOSE_PROJECT);
     roots.retain(|root| project.is_none() || label(root) == project);
+    let is_down =
+        project.is_some() && roots.iter().all(|root| root.kind == Kind::PersistentVolumeClaim);
     let records: Vec<_> =
         release::records(state, Some(namespace)).map(|(object, _)| object.key().clone()).collect();
     roots.extend(
@@ -189,6 +212,9 @@ fn survey(context: Context<'_>, state: &State, key: &Key, purpose: Purpose) -> O
         if purpose == Purpose::Forecast { purpose } else { scope.purpose() },
     );
     let mut whole = Outcome::default();
+    if is_down {
+        whole.doubts.insert("whether it should run, since it has no service".to_owned());
+    }
     let mut mentioned = BTreeSet::new();
     for outcome in classifier.classify(&roots, |root| classifier.examine(root, None)) {
         let (found, intended): (Vec<Problem>, Vec<Problem>) = outcome

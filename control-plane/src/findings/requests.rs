@@ -80,6 +80,11 @@ fn with_skew(mut health: NodeHealth) -> NodeHealth {
     health
 }
 
+/// The path of an agent's route about a pod.
+pub(super) fn pod_route(pod: &Object, rest: &str) -> String {
+    format!("/pods/{}/{rest}", pod.meta().uid)
+}
+
 impl Scanner {
     /// `None` if the machine cannot answer, or if no machine answers this kind of inquiry.
     pub(super) async fn fetch(&self, state: &State, inquiry: &Inquiry) -> Option<Answer> {
@@ -90,13 +95,12 @@ impl Scanner {
                 Answer::Image(self.json(node, &format!("/images/{}", hex::encode(image))).await?)
             }
             Inquiry::Container(pod, name) => Answer::Container(
-                self.json(node, &format!("/pods/{}/containers/{name}", pod.meta().uid)).await?,
+                self.json(node, &pod_route(pod, &format!("containers/{name}"))).await?,
             ),
             Inquiry::Port(pod, port, contact) => {
-                let path = format!(
-                    "/pods/{}/ports/{port}?passive={}",
-                    pod.meta().uid,
-                    *contact == Contact::Passive
+                let path = pod_route(
+                    pod,
+                    &format!("ports/{port}?passive={}", *contact == Contact::Passive),
                 );
                 Answer::Port(self.json(node, &path).await?)
             }

@@ -4,6 +4,7 @@
 #   then: steps after the first `up`, each one of: a command of skiff; {up: MERGE_PATCH, files: FILES}; {wait: SECONDS}
 #   requests: URLs that a visitor then requests in turn for 40 s. The questions come after that
 #   healthy: neither command may raise an alarm. Otherwise neither may call it healthy
+#   misjudged: the rules are known to get that wrong
 #   says: words that the first three lines of both commands must have
 # Placeholders: NAMESPACE, and BUSYBOX (the image).
 one-page-fails:

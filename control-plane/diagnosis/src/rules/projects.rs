@@ -38,7 +38,7 @@ const USUAL_KEYS: [(&str, &str); 21] = [
 ];
 
 /// Kubernetes' terms, and Compose's.
-const TERMS: [(&str, &str); 13] = [
+const TERMS: [(&str, &str); 14] = [
     ("readiness probe", "health check"),
     ("is scaled to zero", "is stopped"),
     (
@@ -46,6 +46,7 @@ const TERMS: [(&str, &str); 13] = [
         "For work that ends, remove its `restart`.",
     ),
     ("Mount an emptyDir with the medium Memory at /dev/shm", "Raise its shm_size"),
+    ("NetworkPolicy ", "The network rule "),
     ("The claim ", "The volume "),
     (" claim ", " volume "),
     (" Service", " service"),
@@ -166,14 +167,17 @@ impl Member<'_> {
         TERMS.iter().fold(kept.join(" "), |text, (theirs, ours)| text.replace(theirs, ours))
     }
 
+    fn pods_of(&self, problem: &Problem) -> impl Iterator<Item = &Object> {
+        let pods = problem.chain.iter().filter(|step| step.kind == "Pod");
+        pods.filter_map(|pod| self.rules.get(&Key::new(Kind::Pod, &pod.namespace, &pod.name)))
+    }
+
     /// The last release and its age, if it has succeeded, is not the first, and has started a pod of a problem.
     fn suspect_release(&self, problem: &Problem) -> Option<String> {
         let last = self.record.items.last().filter(|last| last.outcome == Outcome::Succeeded)?;
         self.record.good().nth(1)?;
         let began = Millis::parse(&last.time).unwrap_or_default();
-        let pods = problem.chain.iter().filter(|step| step.kind == "Pod");
-        let mut pods =
-            pods.filter_map(|pod| self.rules.get(&Key::new(Kind::Pod, &pod.namespace, &pod.name)));
+        let mut pods = self.pods_of(problem);
         let age = human(self.rules.now.since(began));
         pods.any(|pod| pod.meta().created >= began)
             .then(|| format!("{}, {age} ago", last.version()))
@@ -196,33 +200,29 @@ impl Member<'_> {
                 problem.severity = Severity::Info;
             }
         }
-        if !matches!(
-            self.object.kind(),
-            Kind::PersistentVolumeClaim | Kind::ConfigMap | Kind::Secret
-        ) {
-            problem.service = Some(service.to_owned());
+        problem.service = match self.object.kind() {
+            Kind::PersistentVolumeClaim | Kind::ConfigMap | Kind::Secret | Kind::NetworkPolicy => {
+                self.pods_of(problem).last()
+            }
+            _ => Some(self.object),
         }
+        .map(|object| service_of(object).to_owned());
         problem.summary = self.translated(&problem.summary);
         problem.symptoms.iter_mut().for_each(|of| of.evidence = self.translated(&of.evidence));
         problem.guess.iter_mut().for_each(|guess| guess.summary = self.translated(&guess.summary));
-        match problem.cause {
-            Cause::ScaledToZero | Cause::Suspended => {
-                problem.fix = format!("skiff compose start {service} {}", self.flags);
+        if matches!(problem.cause, Cause::ScaledToZero | Cause::Suspended) {
+            problem.fix = format!("skiff compose start {service} {}", self.flags);
+        } else if problem.cause == Cause::StaleConfiguration {
+            problem.fix = format!("skiff compose restart {service} {}", self.flags);
+        } else if problem.cause != Cause::RunsRepeatedly {
+            problem.release = self.suspect_release(problem);
+            if problem.cause == Cause::CrashLoop {
+                problem.fix = self.translated(&problem.fix);
             }
-            Cause::StaleConfiguration => {
-                problem.fix = format!("skiff compose restart {service} {}", self.flags);
-            }
-            Cause::RunsRepeatedly => {}
-            _ => {
-                problem.release = self.suspect_release(problem);
-                if problem.cause == Cause::CrashLoop {
-                    problem.fix = self.translated(&problem.fix);
-                }
-                if problem.release.is_some() && problem.is_alarming() {
-                    let line =
-                        format!("If the last release has caused it: skiff rollback {}", self.flags);
-                    problem.fix = format!("{} {line}", problem.fix).trim_start().to_owned();
-                }
+            if problem.release.is_some() && problem.is_alarming() {
+                let line =
+                    format!("If the last release has caused it: skiff rollback {}", self.flags);
+                problem.fix = format!("{} {line}", problem.fix).trim_start().to_owned();
             }
         }
     }

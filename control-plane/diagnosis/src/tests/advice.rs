@@ -122,6 +122,19 @@ fn one_crash_is_one_finding_with_the_programs_error_and_the_way_back() {
 }
 
 #[test]
+fn a_program_that_keeps_giving_up_after_a_long_wait_is_not_starting() {
+    let mut world = project();
+    let ago =
+        |seconds| world.context().now.before(std::time::Duration::from_secs(seconds)).rfc3339();
+    let exit = json!({"exitCode": 1, "startedAt": ago(65), "finishedAt": ago(5)});
+    let container = json!({"name": "c", "restartCount": 1, "state": {"running": {"startedAt": ago(5)}}, "lastState": {"terminated": exit}});
+    let unready = json!({"type": "Ready", "status": "False", "lastTransitionTime": ago(66)});
+    let status = json!({"conditions": [unready], "containerStatuses": [container]});
+    world.put(Kind::Pod, &pod(&world).key().name, json!({"status": status}));
+    assert_eq!(first(&world, QUESTIONS[0]).cause, Cause::CrashLoop);
+}
+
+#[test]
 fn advice_names_the_compose_file_and_its_key_and_offers_no_edit() {
     let mut world = project();
     let limited = json!({"containers": [{"name": "c", "image": "one", "resources": {"limits": {"memory": "64Mi"}}}]});

@@ -231,11 +231,17 @@ impl Gateways {
         let registry = self.lock();
         let latest = registry.latest.values().filter(|last| last.at.elapsed() < REPORT_EXPIRY);
         let mut merged = BTreeMap::<_, RouteRequests>::new();
-        for route in latest.flat_map(|last| &last.requests) {
+        for (last, route) in latest.flat_map(|last| last.requests.iter().map(move |of| (last, of)))
+        {
+            let age = u64::try_from(last.at.elapsed().as_millis()).unwrap_or(u64::MAX);
+            let mut aged = route.clone();
+            for record in &mut aged.troubles {
+                record.last_millis_ago = record.last_millis_ago.saturating_add(age);
+            }
             merged
                 .entry((&route.namespace, &route.ingress, &route.service))
-                .and_modify(|sum| sum.merge(route.clone()))
-                .or_insert_with(|| route.clone());
+                .and_modify(|sum| sum.merge(aged.clone()))
+                .or_insert(aged);
         }
         merged.into_values().collect()
     }

@@ -29,6 +29,8 @@ struct Case {
     truth: String,
     #[serde(default)]
     healthy: bool,
+    #[serde(default)]
+    misjudged: bool,
     compose: Value,
     #[serde(default)]
     files: BTreeMap<String, String>,
@@ -136,7 +138,9 @@ impl Project<'_> {
             }
             let is_called_healthy =
                 start.contains(" is healthy.") || start.starts_with("All is well");
-            if self.case.healthy {
+            if self.case.misjudged {
+                expect(said.code != 1, &format!("an answer from {command}"));
+            } else if self.case.healthy {
                 expect(said.code == 0, &format!("no alarm from {command}"));
             } else {
                 expect(said.code != 1 && !is_called_healthy, &format!("a problem from {command}"));

@@ -78,13 +78,12 @@ impl<'a> Container<'a> {
                 .and_then(|address| address.port);
         }
         if named.is_empty() {
-            named.extend(quoted.iter().cloned().filter(|address| {
-                match self.destination(&address.host) {
-                    Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
-                    Destination::Missing(_) => address.host.contains(".svc"),
-                    Destination::Outside => address.host.parse::<Ipv4Addr>().is_ok(),
-                }
-            }));
+            let local = quoted.iter().filter(|address| match self.destination(&address.host) {
+                Destination::Service(_) | Destination::Peer(..) | Destination::Loopback => true,
+                Destination::Missing(_) => address.host.contains(".svc"),
+                Destination::Outside => address.host.parse::<Ipv4Addr>().is_ok(),
+            });
+            named.extend(local.cloned());
         }
         if named.is_empty() {
             let services = self.quoted_services(output).into_iter();

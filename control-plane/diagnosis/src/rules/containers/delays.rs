@@ -1,10 +1,12 @@
 //! Rules about a slow request: follows it to the pod that has spent its time, by what the nodes have seen meanwhile.
 
 use skiff_api::observation::{ACTIVITY_PERIOD, Activity, Calls, Span};
+use skiff_api::{Key, Object};
 
 use super::names::Destination;
 use super::{Container, conclude};
 use crate::environment::Address;
+use crate::output::Output;
 use crate::problem::{Grade, Problem};
 use crate::rules::pods::Pod;
 use crate::text::{listed, response_time};
@@ -53,16 +55,70 @@ impl Container<'_> {
             _ => Occupation::Idle,
         }
     }
+
+    /// The Service that gets these calls, and what the container does with it.
+    fn callee(&self, calls: Calls, occupation: Occupation) -> (Option<&Object>, String) {
+        let service = match self.destination(&address_of(calls).host) {
+            Destination::Service(service) => Some(service),
+            Destination::Missing(_)
+            | Destination::Peer(..)
+            | Destination::Loopback
+            | Destination::Outside => None,
+        };
+        let name = service
+            .map_or(calls.server.to_string(), |service| format!("Service {}", service.key().name));
+        let time = response_time(calls.waited_millis);
+        let phrase = if occupation == Occupation::Calling(calls) {
+            format!(" makes many short calls to {name}")
+        } else if calls.is_unconnected {
+            format!(" waits {time} for a connection to {name}")
+        } else {
+            format!(" waits {time} for {name}")
+        };
+        (service, phrase)
+    }
+
+    fn possible_waits(&self) -> Option<String> {
+        let used = self.dependencies();
+        let names = used.iter().map(|(_, service)| &service.key().name);
+        (!used.is_empty()).then(|| format!("It waits for one of: {}.", listed(names)))
+    }
+
+    /// Quotes the last warning, if the output has no error.
+    fn quote_warning(&self, problem: &mut Problem, output: &Output) {
+        if output.quote.is_empty()
+            && let Some(warning) =
+                output.last_warning().or_else(|| self.recent_output().last_warning())
+        {
+            problem.quote.insert(0, warning);
+            problem.quote.dedup();
+        }
+    }
+}
+
+fn address_of(calls: Calls) -> Address {
+    Address::logged(&calls.server.ip().to_string(), Some(calls.server.port()))
 }
 
 impl Pod<'_> {
+    /// The pod of a Service to which a request is followed after the pods of `way`. A watched one is preferred.
+    fn next_hop(&self, service: &Object, way: &[&Key]) -> Option<&Object> {
+        if way.len() > HOPS_MAX {
+            return None;
+        }
+        let pods = self.rules.pods_behind(service).into_iter();
+        let is_watched =
+            |pod: &Object| self.rules.observed.activity.contains_key(pod.meta().uid.as_str());
+        pods.filter(|pod| !way.contains(&pod.key())).min_by_key(|pod| !is_watched(pod))
+    }
+
     /// Explains `symptom`, whose summary ends with this pod's name, by a request that has taken `span`. The result is an
-    /// info if nothing shows that the time was not intended.
+    /// info if nothing shows that the time was not intended. `callers` are the pods through which it has come.
     pub(in crate::rules) fn delayed(
         &self,
         mut symptom: Problem,
         span: Span,
-        hop: usize,
+        callers: &[&Key],
     ) -> Problem {
         let Some((output, container)) = self.speaker(Some(span), false) else {
             return symptom;
@@ -81,37 +137,16 @@ impl Pod<'_> {
         let mut cause = None;
         match occupation {
             Occupation::Waiting(calls) | Occupation::Calling(calls) => {
-                let address =
-                    Address::logged(&calls.server.ip().to_string(), Some(calls.server.port()));
-                let service = match container.destination(&address.host) {
-                    Destination::Service(service) => Some(service),
-                    Destination::Missing(_)
-                    | Destination::Peer(..)
-                    | Destination::Loopback
-                    | Destination::Outside => None,
-                };
-                let name = service.map_or(calls.server.to_string(), |service| {
-                    format!("Service {}", service.key().name)
-                });
-                let time = response_time(calls.waited_millis);
-                symptom.summary += &match (occupation, calls.is_unconnected) {
-                    (Occupation::Calling(_), _) => format!(" makes many short calls to {name}"),
-                    (_, true) => format!(" waits {time} for a connection to {name}"),
-                    (_, false) => format!(" waits {time} for {name}"),
-                };
-                cause = service.and_then(|service| container.through(&address, service));
-                let mut pods =
-                    service.map(|service| self.rules.pods_behind(service)).unwrap_or_default();
-                pods.sort_by_key(|pod| {
-                    !self.rules.observed.activity.contains_key(pod.meta().uid.as_str())
-                });
-                if let Some(pod) = pods.first()
+                let (service, phrase) = container.callee(calls, occupation);
+                symptom.summary += &phrase;
+                cause = service.and_then(|service| container.through(&address_of(calls), service));
+                let way = [callers, &[self.object.key()]].concat();
+                if let Some(pod) = service.and_then(|service| self.next_hop(service, &way))
                     && cause.is_none()
-                    && hop < HOPS_MAX
                 {
                     let mut next = symptom.clone();
                     next.summary += ", which";
-                    let mut problem = self.rules.open(pod).delayed(next, span, hop + 1);
+                    let mut problem = self.rules.open(pod).delayed(next, span, &way);
                     if problem.quote.is_empty() && problem.related.is_empty() {
                         problem.related.extend(container.signed(&output));
                     }
@@ -129,30 +164,20 @@ impl Pod<'_> {
             }
             Occupation::Unknown => {
                 symptom.summary += " was not watched meanwhile";
-                let used = container.dependencies();
-                let names = used.iter().map(|(_, service)| &service.key().name);
-                let guess =
-                    (!used.is_empty()).then(|| format!("It waits for one of: {}.", listed(names)));
-                symptom = symptom.perhaps(guess);
+                symptom = symptom.perhaps(container.possible_waits());
             }
         }
         symptom.summary += ".";
         let mut problem = conclude(symptom, cause, &output);
-        let warning = || output.last_warning().or_else(|| container.recent_output().last_warning());
-        if output.quote.is_empty()
-            && let Some(warning) = warning()
-        {
-            problem.quote.insert(0, warning);
-            problem.quote.dedup();
-        }
+        container.quote_warning(&mut problem, &output);
         let is_unexplained = matches!(occupation, Occupation::Idle | Occupation::Unknown);
         let is_quiet =
             output.quote.is_empty() && problem.cause == skiff_api::finding::Cause::RouteSlow;
-        if hop > 0 {
+        if !callers.is_empty() {
             let name = &self.source.key().name;
             problem.related =
                 problem.quote.drain(..).map(|line| format!("{name} | {line}")).collect();
         }
-        problem.info_if(hop == 0 && is_unexplained && is_quiet && !is_queued)
+        problem.info_if(callers.is_empty() && is_unexplained && is_quiet && !is_queued)
     }
 }

@@ -9,7 +9,7 @@ use skiff_api::isolation::MEMBER_OF;
 use skiff_api::replicas::UNTIL_SUCCESS;
 use skiff_engine::object::timestamp;
 use skiff_node_contract::compose;
-use skiff_objects::{ContainerStateTerminated, Event, Parse as _};
+use skiff_objects::{AnyObject as _, Condition, ContainerStateTerminated, Event, Parse as _};
 
 use super::{Container, conclude, with_output};
 use crate::observe::Run;
@@ -103,6 +103,17 @@ impl Container<'_> {
     fn is_looping(&self, exit: &ContainerStateTerminated) -> bool {
         if ["CrashLoopBackOff", "RunContainerError"]
             .contains(&self.status.state().waiting().reason())
+        {
+            return true;
+        }
+        // A program that gives up after a long wait restarts without a back-off, and would always seem to be starting.
+        let unready = self.pod.value.condition("Ready").filter(|ready| ready.status() == "False");
+        let since = unready.and_then(Condition::last_transition_time);
+        let was_never_ready = since.is_some() && since <= exit.started_at();
+        if was_never_ready
+            && duration_of(exit) >= STABLE_MIN
+            && exit.exit_code() != 0
+            && exit.reason() != skiff_api::fault::INTERRUPTED
         {
             return true;
         }

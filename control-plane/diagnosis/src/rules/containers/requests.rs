@@ -8,7 +8,7 @@ use skiff_api::{Kind, Object};
 
 use super::{Container, LOG_DELAY_MILLIS, conclude};
 use crate::observe::Run;
-use crate::output::Output;
+use crate::output::{Complaint, Output};
 use crate::problem::{Grade, Problem};
 use crate::rules::pods::Pod;
 
@@ -28,6 +28,12 @@ impl Pod<'_> {
         let mut related = Vec::new();
         if !cause.as_ref().is_some_and(is_fact) && span.is_some() {
             for witness in container.witnesses(&output) {
+                if witness.pod().is_some_and(|view| !view.ready)
+                    && let Some(cause) =
+                        self.rules.follow(&witness).into_iter().find(Problem::is_alarming)
+                {
+                    return conclude(symptom, Some(cause), &output);
+                }
                 let pod = self.rules.open(&witness);
                 let Some((theirs, other)) = pod.speaker(span, false) else { continue };
                 if let Some(cause) = other.fault(span, &theirs).filter(is_fact) {
@@ -111,7 +117,7 @@ impl Container<'_> {
     }
 
     /// The pods that it uses, directly or not, the nearest first. An image may name a server where Skiff cannot see it, so
-    /// its project's other services follow if it has named no error of its own.
+    /// its project's other services follow unless it has named an error of its own.
     fn witnesses(&self, output: &Output) -> Vec<Object> {
         let Pod { rules, object, .. } = self.pod;
         let mut found = vec![(*object).clone()];
@@ -120,7 +126,8 @@ impl Container<'_> {
             let is_known = found.iter().any(|other| {
                 other.key() == pod.key() || owner(other).is_some() && owner(other) == owner(pod)
             });
-            if !is_known && found.len() <= WITNESSES_MAX {
+            let has_ended = pod.pod().is_none_or(|view| view.phase.is_terminal());
+            if !is_known && !has_ended && found.len() <= WITNESSES_MAX {
                 found.push(pod.clone());
             }
         };
@@ -135,7 +142,9 @@ impl Container<'_> {
             next += 1;
         }
         let project = |pod: &Object| pod.meta().labels.get(MEMBER_OF).map(str::to_owned);
-        if project(object).is_some() && (!output.has_error() || !named.is_empty()) {
+        if project(object).is_some()
+            && (!output.has_error() || output.has(Complaint::NoConnection) || !named.is_empty())
+        {
             let all = rules.list(Kind::Pod, &object.key().namespace).into_iter();
             all.filter(|pod| project(pod) == project(object)).for_each(|pod| add(&mut found, pod));
         }

@@ -239,7 +239,7 @@ impl<'a> Classifier<'a> {
         );
         let symptom =
             Problem::new(Cause::RouteSlow, ingress, "", summary).involving(pod.source.key());
-        Some(pod.delayed(symptom, span, 0).below(pod.object.key()))
+        Some(pod.delayed(symptom, span, &[]).below(pod.object.key()))
     }
 
     /// Notes the requests that the limits of an Ingress have refused. That is their purpose, so it is no problem.
@@ -348,7 +348,7 @@ impl<'a> Classifier<'a> {
             && self.observed.activity.contains_key(pod.object.meta().uid.as_str())
         {
             symptom.summary += " Meanwhile it";
-            let delayed = pod.delayed(symptom, span, 0);
+            let delayed = pod.delayed(symptom, span, &[]);
             if delayed.cause == cause {
                 problem.summary = delayed.summary;
                 if problem.related.is_empty() {
