@@ -21,7 +21,9 @@ const LINES_MAX: usize = 500;
 /// Maximum number of `use` statements in a file. A file with more should be split.
 const IMPORTS_MAX: usize = 25;
 /// Files that may sleep in real time, because they wait for other processes or for a kernel timer.
-const SLEEPERS: [&str; 5] = [
+const SLEEPERS: [&str; 7] = [
+    "lib/repository/src/tests/changes.rs",
+    "node-agent/network/src/sockets.rs",
     "node-agent/src/volumes/replicated/device.rs",
     "node-agent/gateway/src/serve/upstream/socket.rs",
     "xtask/src/shell.rs",
@@ -203,7 +205,7 @@ const LAYERS: [(&str, &str); 16] = [
         "host identity runtime pod servers network volumes images sync node tunnel agent",
     ),
     ("node-agent/replication", "protocol process supervisor"),
-    ("node-agent/gateway", "balance route login serve sync"),
+    ("node-agent/gateway", "balance route outcomes login serve sync"),
     ("node-agent/network", "catalog routes check host_ports dns floating rules"),
     (
         "lib/api",

@@ -2,6 +2,7 @@
 
 pub mod connect;
 pub(crate) mod discover;
+pub(crate) mod find;
 pub(crate) mod images;
 pub mod input;
 pub(crate) mod resource;

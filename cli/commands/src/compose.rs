@@ -58,7 +58,6 @@ use crate::output::error::CliError;
 use crate::output::print;
 use convert::{Conversion, Destination};
 use project::{Project, ProjectName};
-pub(crate) use up::missing_namespace;
 
 /// The namespace that `convert` assumes without `--namespace`.
 const NAMESPACE: &str = "default";

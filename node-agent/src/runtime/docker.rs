@@ -8,6 +8,7 @@
 mod addresses;
 mod archive;
 mod attached;
+mod client;
 mod config;
 mod container;
 mod create;
@@ -46,12 +47,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bollard::Docker;
 use bollard::models::{ContainerCreateBody, SystemInfo};
 use bollard::query_parameters::{
     CreateContainerOptionsBuilder, KillContainerOptionsBuilder, RemoveContainerOptionsBuilder,
     StartContainerOptions, StopContainerOptionsBuilder,
 };
-use bollard::{API_DEFAULT_VERSION, Docker};
 use skiff_api::observation::ContainerFacts;
 use skiff_node_contract::inspection::DockerProject;
 use skiff_streams::{Overrides, Stdio};
@@ -64,7 +65,7 @@ use super::{
     RuntimeInfo, RuntimeOperation, RuntimeStream, SandboxId, SandboxSpec, Wake,
 };
 pub use config::DockerConfig;
-use error::{Subject, classify, within};
+use error::{Subject, within};
 pub(crate) use freezer::Pause;
 pub use freezer::{Freezer, resume_containers};
 use image_store::ImageStore;
@@ -82,8 +83,6 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for stopping or removing a container. The work takes only 50 ms of CPU, but unmounting may wait for a slow
 /// disk.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
-/// Effectively disables bollard's own timeout, because every call here has its own.
-const CLIENT_TIMEOUT_SECONDS: u64 = 365 * 86_400;
 
 /// The [`Runtime`] for one node's containers on Docker.
 #[derive(Debug)]
@@ -112,7 +111,7 @@ impl DockerRuntime {
     pub fn connect(config: DockerConfig) -> Result<Self, RuntimeError> {
         let host = &config.host;
         Ok(Self {
-            docker: open(host)?,
+            docker: client::open(host)?,
             freezer: Freezer::new(host)?,
             socket: host.strip_prefix("unix://").unwrap_or(host).into(),
             owner: Owner { instance: config.instance, node: config.node, home: config.data_dir },
@@ -180,20 +179,6 @@ async fn force_remove(
     let options = RemoveContainerOptionsBuilder::default().force(true).v(true);
     let remove = docker.remove_container(id, Some(options.build()));
     ignore_gone(within(step, Subject::Existing(id), END_TIMEOUT, remove).await)
-}
-
-/// Creates a Docker client for a Unix socket. The `bollard` crate sends no API version, so each daemon uses its newest
-/// one. Requests must therefore set every option whose default has changed since Docker 20.10.
-fn open(host: &str) -> Result<Docker, RuntimeError> {
-    let path = host.strip_prefix("unix://").unwrap_or(host);
-    if !path.starts_with('/') {
-        return Err(RuntimeError::Refused {
-            step: RuntimeOperation::Connect,
-            message: format!("{host:?} is not a Unix socket address; expected unix:///PATH"),
-        });
-    }
-    Docker::connect_with_unix(path, CLIENT_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
-        .map_err(|err| classify(RuntimeOperation::Connect, Subject::Daemon, err))
 }
 
 /// Treats [`RuntimeError::Gone`] as success, for stop and remove calls.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use http::{Request, Response, StatusCode, header};
+use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Incoming;
@@ -20,6 +20,15 @@ use crate::runtime::RuntimeError;
 
 /// An HTTP response on the reverse connection.
 pub(super) type TunnelResponse = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
+
+fn unknown(method: &Method, path: &str) -> Status {
+    if method == Method::GET {
+        Status::failure(Reason::NotFound, format!("the agent has no endpoint {path}"))
+    } else {
+        let message = format!("the agent does not support the method {method}");
+        Status::failure(Reason::MethodNotAllowed, message)
+    }
+}
 
 impl Tunnel {
     /// Handles one request. A streaming response continues for as long as the server reads it.
@@ -77,14 +86,7 @@ impl Tunnel {
             (_, ["upgrade", rest @ ..]) => Box::pin(super::upgrade::respond(rest, request)).await,
             (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,
             ("CONNECT", _) => self.with_pods(Box::pin(self.connect(request))).await,
-            ("GET", _) => Err(Status::failure(
-                Reason::NotFound,
-                format!("the agent has no endpoint {}", uri.path()),
-            )),
-            _ => Err(Status::failure(
-                Reason::MethodNotAllowed,
-                format!("the agent does not support the method {method}"),
-            )),
+            _ => Err(unknown(&method, uri.path())),
         };
         result.unwrap_or_else(|status| error_response(&status))
     }

@@ -263,7 +263,11 @@ pub async fn in_trash(session: &Session, claim: &Key) -> Result<String, Error> {
 /// If the catalogue cannot be read.
 pub async fn previous(session: &Session, claim: &Key) -> Result<Vec<String>, Error> {
     let mut own = catalog::read(&session.client, Some(&claim.namespace)).await?.points;
-    own.retain(|point| point.claim == name_of(claim) && point.role == Role::Copy);
+    own.retain(|point| {
+        point.claim == name_of(claim)
+            && point.role == Role::Copy
+            && point.location.starts_with("pv/")
+    });
     Ok(own.iter().map(volume_name).collect())
 }
 

@@ -225,6 +225,7 @@ fn describe(basis: &Basis, point: &ReleasePoint, now: Millis) -> Vec<String> {
         age::human(now.0.saturating_sub(point.taken().0)),
         point.time
     )];
+    notes.push("All services of the project restart.".to_owned());
     notes.extend(basis.variables.changed_since(point.taken()).map(|sentence| sentence + "."));
     let mut others = basis.claims();
     others.retain(|claim| !saved.contains(claim));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{assert_none, read, root, sources};
 
 /// JSON pointers and indexes by a string, such as `"/spec/nodeName"` and `pod["spec"]`. Use `skiff_objects`.
-const STRING_PATHS: usize = 1134;
+const STRING_PATHS: usize = 1133;
 /// Those that name a part of an object.
 const ROOTED_STRING_PATHS: usize = 693;
 /// Searches in an object's text. They may skip work, and must decide nothing.

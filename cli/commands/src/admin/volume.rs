@@ -27,6 +27,7 @@ use skiff_operations::release::Leases;
 use super::backup::print_report;
 use crate::args::{Connection, VolumeCommand};
 use crate::client::connect::{self, Cluster};
+use crate::client::find;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::verbs::operation;
@@ -105,11 +106,15 @@ async fn purge(cluster: &Cluster, names: &[String], is_previous: bool) -> Result
     let session = &operation::session(cluster);
     let mut chosen = Vec::new();
     for name in names {
-        let claim = cluster.key(Kind::PersistentVolumeClaim, name);
         match name.strip_prefix("pv/") {
             Some(volume) => chosen.push(volume.to_owned()),
-            None if is_previous => chosen.extend(recover::previous(session, &claim).await?),
-            None => chosen.push(recover::in_trash(session, &claim).await?),
+            None if is_previous => {
+                chosen.extend(recover::previous(session, &find::claim(cluster, name).await).await?);
+            }
+            None => {
+                let claim = cluster.key(Kind::PersistentVolumeClaim, name);
+                chosen.push(recover::in_trash(session, &claim).await?);
+            }
         }
     }
     if chosen.is_empty() {
@@ -134,8 +139,7 @@ impl Deref for Claim {
 
 impl Claim {
     async fn read(cluster: &Cluster, name: &str) -> Result<Self, CliError> {
-        let key = cluster.key(Kind::PersistentVolumeClaim, name);
-        Self::at(&cluster.client, key).await
+        Self::at(&cluster.client, find::claim(cluster, name).await).await
     }
 
     pub(crate) async fn at(client: &Client, key: Key) -> Result<Self, CliError> {

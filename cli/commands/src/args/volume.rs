@@ -48,7 +48,7 @@ pub enum VolumeCommand {
         /// Name of a deleted claim, or pv/NAME from `skiff volume ls`
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
-        /// Delete the data that these claims had before a restore, a move or a conversion
+        /// Delete the data that these claims had before a restore, a rollback, a move or a conversion
         #[arg(long)]
         previous: bool,
     },

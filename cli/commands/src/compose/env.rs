@@ -11,7 +11,7 @@ use skiff_operations::release::Project;
 
 use super::load::{self, SourceFile, Variables};
 use super::project::{self, ProjectName};
-use super::{deploy, files, marks, releases, up};
+use super::{deploy, files, marks, releases};
 use crate::args::{Connection, EnvArgs, EnvCommand, ProjectArgs, VersionFormat};
 use crate::client::connect::{self, Cluster};
 use crate::output::error::CliError;
@@ -109,7 +109,7 @@ async fn change(
 ) -> Result<bool, CliError> {
     let mut attempts = 1..ATTEMPTS;
     while let Some(request) = project.change_variables(wanted).await? {
-        if let Some(namespace) = up::missing_namespace(cluster).await? {
+        if let Some(namespace) = crate::client::find::missing_namespace(cluster).await? {
             namespace.write(&cluster.client, Reach::Store).await?;
         }
         match cluster.client.json::<Value>(skiff_ui::to_request(&request)).await {

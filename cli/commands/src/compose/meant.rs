@@ -9,13 +9,11 @@ use skiff_operations::release::view::Route;
 use super::project::Project;
 use crate::args::{ApiCommand, Connection, ProjectArgs, Rollout, SetCommand, WhyArgs};
 use crate::client::connect::Cluster;
+use crate::client::find::{first, workload};
 use crate::client::resource;
 use crate::output::error::CliError;
 use crate::output::table::non_empty_or;
 use crate::verbs;
-
-const WORKLOADS: [Kind; 6] =
-    [Kind::Deployment, Kind::StatefulSet, Kind::DaemonSet, Kind::CronJob, Kind::Job, Kind::Pod];
 
 /// The other kinds that a name may stand for.
 const OTHERS: [Kind; 4] = [Kind::Service, Kind::PersistentVolumeClaim, Kind::Node, Kind::Namespace];
@@ -132,14 +130,6 @@ pub(crate) async fn why(cluster: &Cluster, args: &WhyArgs) -> Result<(), CliErro
     Box::pin(verbs::why::run(&cluster, &WhyArgs { object: vec![name], ..args.clone() })).await
 }
 
-/// The workload with this name.
-pub(crate) async fn workload(cluster: &Cluster, name: &str) -> Option<Key> {
-    if name.is_empty() || name.contains('/') {
-        return None;
-    }
-    first(cluster, WORKLOADS.map(|kind| cluster.key(kind, name))).await
-}
-
 /// A workload, the Ingress with this host name, or another object.
 async fn object(cluster: &Cluster, name: &str) -> Option<Key> {
     if let Some(found) = workload(cluster, name).await {
@@ -149,15 +139,6 @@ async fn object(cluster: &Cluster, name: &str) -> Option<Key> {
         return Some(found);
     }
     first(cluster, OTHERS.map(|kind| cluster.key(kind, name))).await
-}
-
-async fn first(cluster: &Cluster, keys: impl IntoIterator<Item = Key>) -> Option<Key> {
-    for key in keys {
-        if cluster.client.get::<Value>(&key).await.is_ok() {
-            return Some(key);
-        }
-    }
-    None
 }
 
 /// A user who may not list all Ingresses finds those of the namespace.

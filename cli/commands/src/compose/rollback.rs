@@ -27,7 +27,8 @@ pub(crate) async fn run(connection: &Connection, args: &RollbackArgs) -> Result<
     };
     // With data it loses writes, so it also asks where there is no terminal.
     let asks = !args.yes && (args.with_data || std::io::stdin().is_terminal());
-    if asks || args.dry_run {
+    // The plan has the changes to objects, and so lacks the restart that new data causes.
+    if (asks || args.dry_run) && (!args.with_data || rollback.plan.has_problems()) {
         plan::show(&rollback.plan, None)?;
     } else {
         rollback.plan.notes.iter().for_each(|note| print::note(note));

@@ -261,7 +261,7 @@ fn unsupported_fields_are_reported() {
         ),
         (
             "volumes: [/data]",
-            "services.web.volumes: the anonymous volume /data is deleted with its pod; name it to keep its data",
+            "services.web.volumes: the anonymous volume /data is deleted with its container; name it to keep its data",
         ),
         (
             "volumes: ['./src:/src']",

@@ -28,9 +28,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use skiff_api::{Key, Kind, Reason};
-use skiff_operations::objects::write::{Desired, Form, Reach};
+use serde_json::Value;
+use skiff_api::Key;
+use skiff_operations::objects::write::Reach;
 use skiff_operations::release::{self, Attempt, Basis, Intent, Options, Running};
 use skiff_records::release::{Action, Source};
 use tokio::time::Instant;
@@ -41,6 +41,7 @@ use super::project::{Project, ProjectName};
 use super::{control, grace, marks, placement, source, text, variables, versions};
 use crate::args::{Connection, UpArgs};
 use crate::client::connect::{self, Cluster};
+use crate::client::find::missing_namespace;
 use crate::output::error::CliError;
 use crate::output::print;
 use crate::verbs::{operation, plan};
@@ -452,14 +453,4 @@ impl Prepared<'_> {
         }
         self.keeping.announce(&guarded).await
     }
-}
-
-pub(crate) async fn missing_namespace(cluster: &Cluster) -> Result<Option<Desired>, CliError> {
-    let key = Key::cluster(Kind::Namespace, &cluster.namespace);
-    let is_missing = match cluster.client.get_opt::<Value>(&key).await {
-        Err(error) if error.is(Reason::Forbidden) => false,
-        found => found?.is_none(),
-    };
-    let value = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": key.name}});
-    Ok(is_missing.then(|| Desired::new(key, value, Form::Manifest)))
 }

@@ -97,7 +97,10 @@ impl Project {
             Some(self.backups.turns.take(&self.namespace).await)
         };
         Ok(match step {
-            ReleaseData::List => json!(self.read(&self.state())?.iter().collect::<Vec<_>>()),
+            ReleaseData::List => {
+                let state = self.state();
+                json!(self.read(&state)?.whole(&state).collect::<Vec<_>>())
+            }
             ReleaseData::Take { before, claims, pause_max_millis } => {
                 json!(
                     self.take(before, &claims, pause_max_millis.map(Duration::from_millis)).await?

@@ -97,7 +97,7 @@ impl Pause {
 impl Freezer {
     pub(super) fn new(host: &str) -> Result<Self, RuntimeError> {
         Ok(Self {
-            docker: super::open(host)?,
+            docker: super::client::open(host)?,
             host: host.to_owned(),
             paused: watch::Sender::default(),
             turn: Arc::default(),

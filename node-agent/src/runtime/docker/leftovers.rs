@@ -12,9 +12,10 @@ use bollard::query_parameters::{
 };
 use futures_util::{StreamExt as _, stream};
 
+use super::client::open;
 use super::error::{Subject, within};
 use super::names::{Labels, Owner, UID, agent_of, home, is_sandbox};
-use super::{END_TIMEOUT, force_remove, ignore_gone, network, open};
+use super::{END_TIMEOUT, force_remove, ignore_gone, network};
 use crate::host::AgentId;
 use crate::host::resources::{DockerObject, DockerObjectKind};
 use crate::runtime::{RuntimeError, RuntimeOperation};

@@ -34,7 +34,7 @@ pub(super) async fn bind(
 
 /// Lets a user deploy in the cluster's namespace, which is created if need be.
 pub(super) async fn allow_deploying(cluster: &Cluster, user: &str) -> Result<(), CliError> {
-    if let Some(namespace) = crate::compose::missing_namespace(cluster).await? {
+    if let Some(namespace) = crate::client::find::missing_namespace(cluster).await? {
         namespace.write(&cluster.client, Reach::Store).await?;
     }
     bind(cluster, user, "edit", &cluster.namespace).await?;

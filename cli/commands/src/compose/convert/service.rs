@@ -207,7 +207,9 @@ pub(super) fn unit(
     finish(draft.fields, deploy);
     let ready_seconds = (starts_first || build.is_some()).then_some(READY_SECONDS);
     let keys = if context.target.is_up { keys.as_str() } else { "" };
-    let mut objects = vec![workload.object(&name, starts_first, ready_seconds, keys, meta, pod)];
+    let mut object = workload.object(&name, starts_first, ready_seconds, meta, pod);
+    workload.note_keys(&mut object, keys);
+    let mut objects = vec![object];
     if !workload.is_scheduled() {
         objects.extend(shared.names.services(&name, &ports, workload.replicas, &shared.networks));
     }

@@ -90,13 +90,23 @@ impl Workload {
         self.is_scheduled() || self.must_complete && self.run != RestartMode::Always
     }
 
-    /// `keys` is a Deployment's annotation [`KEYS`].
+    /// Gives the result of [`Self::object`] the annotation [`KEYS`], if it is a Deployment.
+    pub(super) fn note_keys(&self, object: &mut Value, keys: &str) {
+        if self.run == RestartMode::Always
+            && !self.is_scheduled()
+            && !keys.is_empty()
+            && let Some(metadata) = object.get_mut("metadata")
+            && let Some(annotations) = map_at(metadata, "annotations")
+        {
+            annotations.insert(KEYS.to_owned(), keys.into());
+        }
+    }
+
     pub(super) fn object(
         &self,
         name: &str,
         starts_first: bool,
         ready_seconds: Option<u32>,
-        keys: &str,
         mut meta: ObjectBuilder,
         pod: ObjectBuilder,
     ) -> Value {
@@ -109,14 +119,7 @@ impl Workload {
         let replicas = self.replicas.or(self.has_count.then_some(1));
         match self.run {
             RestartMode::Always => {
-                let mut object = deployment(name, replicas, starts_first, ready_seconds, meta, pod);
-                if !keys.is_empty()
-                    && let Some(metadata) = object.get_mut("metadata")
-                    && let Some(annotations) = map_at(metadata, "annotations")
-                {
-                    annotations.insert(KEYS.to_owned(), keys.into());
-                }
-                object
+                deployment(name, replicas, starts_first, ready_seconds, meta, pod)
             }
             RestartMode::UntilSuccess => one_off_pod(name, "OnFailure", meta, pod),
             RestartMode::Once => one_off_pod(name, "Never", meta, pod),

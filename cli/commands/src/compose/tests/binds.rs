@@ -86,7 +86,7 @@ fn a_relative_path_is_never_silently_empty_and_stays_what_it_was() {
         ("that stays a copy on the node", "./a.conf:/d", "on-node copied", "copy"),
         ("an empty file", "./acme.json:/d", "", "is empty or an SQLite database"),
         ("a database", "./app.db:/d", "copied", "is empty or an SQLite database"),
-        ("a directory with files", "./data:/d", "", "`skiff compose import ./data` copies it into a claim. If they are code"),
+        ("a directory with files", "./data:/d", "", "`skiff compose import ./data` copies it into a volume. If they are code"),
         ("the whole project", "./conf/..:/d, ./data:/e", "import", "shop-x[] shop-x[data]"),
         ("missing", "./new:/d", "", "shop-new[]"),
         ("a directory and its child", "./new/:/d; ./x/../new/a/b:/e:ro", "", "shop-new[] shop-new[a/b]"),

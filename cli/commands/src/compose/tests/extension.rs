@@ -60,7 +60,7 @@ fn a_wrong_key_or_value_is_an_error() {
         (volume("x-skiff: {replicas: 2}"), "has only copies, size"),
         (volume("x-skiff: {copies: 4}"), "1, 2 or 3"),
         (volume("x-skiff: {size: 0}"), "not a size"),
-        (volume("x-skiff: {copies: 2}, driver_opts: {o: bind, device: /d}"), "needs a claim"),
+        (volume("x-skiff: {copies: 2}, driver_opts: {o: bind, device: /d}"), "needs a volume that Skiff stores"),
     ] {
         let (_, remarks) = up(&file, Destination::default());
         let is_it = |remark: &String| remark.starts_with('!') && remark.contains(expected);

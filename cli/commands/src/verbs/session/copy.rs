@@ -29,7 +29,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
     let key = Key::new(Kind::Pod, namespace, name);
     let pod = match cluster.client.get(&key).await {
         Err(error) if error.is_not_found() && *key.namespace == *cluster.namespace => {
-            let workload = crate::compose::meant::workload(cluster, name).await.ok_or(error)?;
+            let workload = crate::client::find::workload(cluster, name).await.ok_or(error)?;
             let target = PodArgs {
                 pod: resource::display(workload.kind, name),
                 pod_running_timeout: Duration::ZERO,

@@ -134,6 +134,18 @@ impl Points {
         self.items.iter().chain(&self.daily)
     }
 
+    /// Those whose replaced volumes nobody has purged.
+    pub fn whole(&self, state: &State) -> impl Iterator<Item = &ReleasePoint> {
+        self.iter().filter(|point| {
+            point.claims.values().all(|source| match source {
+                PointLocation::Snapshot { .. } => true,
+                PointLocation::Replaced(held) => state
+                    .get(&Key::cluster(Kind::PersistentVolume, &held.volume))
+                    .is_some_and(|copy| copy.meta().deletion.is_none()),
+            })
+        })
+    }
+
     /// Adds a point as the newest of its kind.
     pub fn add(&mut self, point: ReleasePoint) {
         if point.is_daily { &mut self.daily } else { &mut self.items }.push(point);
@@ -333,6 +345,7 @@ mod tests {
         points.untidy.clear();
         assert!(!points.needs_cleaning(&world.state, day(5)));
         assert_eq!(points.entries(&world.state).len(), 2);
+        assert_eq!(points.whole(&world.state).count(), 2, "the copy does not exist");
 
         assert_eq!(points.expire(&world.state, day(10)), [held]);
         assert_eq!(points.items.len(), 2);
