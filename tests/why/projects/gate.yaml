@@ -6,6 +6,7 @@
 #   healthy: neither command may raise an alarm. Otherwise neither may call it healthy
 #   misjudged: the rules are known to get that wrong
 #   says: words that the first three lines of both commands must have
+#   blames: a service for which `skiff why NAME` must raise an alarm too
 # Placeholders: NAMESPACE, and BUSYBOX (the image).
 one-page-fails:
   truth: One of four pages fails, because the service that it calls has lost a table.
@@ -36,6 +37,7 @@ one-page-fails:
       printf 'HTTP/1.0 500 Failed\r\n\r\n'
   requests: ['http://NAMESPACE.test/', 'http://NAMESPACE.test/', 'http://NAMESPACE.test/', 'http://NAMESPACE.test/cgi-bin/checkout']
   says: [GET /cgi-bin/checkout, 'orders | ERROR no such table: orders']
+  blames: orders
 slow-dependency:
   truth: A page waits for another service, which sleeps.
   compose: {services: {web: *server, orders: *backend}, configs: *configs}
@@ -48,6 +50,7 @@ slow-dependency:
       printf 'Content-Type: text/plain\r\n\r\n'
   requests: &both ['http://NAMESPACE.test/', 'http://NAMESPACE.test/cgi-bin/checkout']
   says: [web waits, for orders, which neither computes]
+  blames: orders
 throttled-dependency:
   truth: A page waits for another service, which has too little CPU.
   compose:

@@ -38,7 +38,8 @@ const USUAL_KEYS: [(&str, &str); 21] = [
 ];
 
 /// Kubernetes' terms, and Compose's.
-const TERMS: [(&str, &str); 14] = [
+const TERMS: [(&str, &str); 15] = [
+    ("another hostPort", "another port"),
     ("readiness probe", "health check"),
     ("is scaled to zero", "is stopped"),
     (

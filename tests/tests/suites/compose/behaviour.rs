@@ -169,7 +169,7 @@ fn what_keeps_a_service_from_starting_is_named() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let service = format!("c: {{image: IMAGE, ports: ['{}:80']}}", taken.local_addr().unwrap());
     wait::until("the port is named", PODS_MAX, || match up(&service, "1s") {
-        said if said.contains("HostPortTaken") => Ok(()),
+        said if said.contains("uses its host port") => Ok(()),
         said => Err(said),
     });
 

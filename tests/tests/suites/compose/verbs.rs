@@ -42,8 +42,9 @@ const SCRIPT: &str = r#"
     fails 'namespace shop has no' skiff why wbe
     says 1/1 skiff get web
     says shop skiff describe web
-    says created skiff history web
-    skiff cp compose.yaml web:/tmp/copy; says shop skiff exec web -- cat /tmp/copy
+    says create skiff history web
+    skiff exec web -- busybox ln -s busybox /bin/tar
+    skiff cp compose.yaml web:/copy; says shop skiff exec web -- cat /copy
     says 'Forwarding from' sh -c 'timeout 3 skiff port-forward web :80; true'
     fails 'web' skiff delete web
 
@@ -77,6 +78,8 @@ const SCRIPT: &str = r#"
     says restarted skiff compose restart tool
     [[ $(skiff releases) != *adopted* ]]
     says 'service report deleted' skiff compose down
+    skiff compose down tool; says 'it has no service' skiff why
+    sed -i 's/^  tool:/  my_tool:/' compose.yaml; skiff compose up my_tool; skiff exec my_tool -- true
 "#;
 
 #[test]

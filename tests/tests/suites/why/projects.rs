@@ -40,6 +40,7 @@ struct Case {
     requests: Vec<String>,
     #[serde(default)]
     says: Vec<String>,
+    blames: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -126,11 +127,13 @@ impl Project<'_> {
     fn ask(&mut self) {
         let why = self.skiff("why");
         let status = self.skiff(&format!("status -n {}", self.name));
+        let blamed = self.case.blames.as_ref().map(|name| self.skiff(&format!("why {name}")));
         self.asked = Instant::now();
         let mut expect = |holds: bool, what: &str| {
             self.mismatches.extend((!holds).then(|| format!("{}: expected {what}", self.name)));
         };
         expect(why.out.lines().count() <= 8, "at most eight lines");
+        expect(blamed.is_none_or(|said| said.code == 2), "an alarm about the blamed service");
         for (command, said) in [("why", &why), ("status", &status)] {
             let start = said.out.lines().take(3).collect::<Vec<_>>().join("\n");
             for words in &self.case.says {

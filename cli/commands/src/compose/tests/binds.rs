@@ -107,7 +107,7 @@ fn a_relative_path_is_never_silently_empty_and_stays_what_it_was() {
         ("an absolute path", "/srv/data:/d", "", "/srv/data"),
         ("an absolute path of the project", "/home/ann/shop/data:/d", "", "write it as ./data"),
         ("an external volume", "outer:/d", "", "`skiff compose import outer`"),
-        ("an NFS volume", "nfs:/d", "on-node", "the cluster has no claim shop-nfs"),
+        ("an NFS volume", "nfs:/d", "on-node", "the cluster has no volume shop-nfs"),
     ];
     for (case, volumes, circumstances, expected) in rows {
         let services = volumes.split(';').enumerate().map(|(number, volumes)| {
