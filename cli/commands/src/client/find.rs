@@ -25,7 +25,8 @@ pub(crate) async fn workload(cluster: &Cluster, name: &str) -> Option<Key> {
 
 /// The claim with this name, or else the only one that a project of the namespace has for the volume with this name.
 pub(crate) async fn claim(cluster: &Cluster, name: &str) -> Key {
-    let (kind, all) = (Kind::PersistentVolumeClaim, ListOptions::default());
+    let kind = Kind::PersistentVolumeClaim;
+    let all = ListOptions::default();
     let claims = cluster.list(kind, Some(&cluster.namespace), &all).await.unwrap_or_default();
     let is_its_volume =
         |claim: &&Value| {
