@@ -104,3 +104,16 @@ volumes: {own: , notes: , shared: }"#;
         skiff get service extra"#;
     run(&developer, script);
 }
+
+#[test]
+fn the_interval_of_a_health_check_counts_from_its_end() {
+    let services = r#"services:
+  slow:
+    <<: *base
+    healthcheck: {test: "date +%s >>/starts; sleep 2", interval: 3s}"#;
+    let developer = with_nodes(1, &[BASE, services].concat());
+    let script = r#"has_four() { (( $(inside slow 'wc -l </starts') >= 4 )); }
+        skiff compose up; soon has_four
+        starts=($(inside slow 'cat /starts')); (( starts[3] - starts[1] >= 9 ))"#;
+    run(&developer, script);
+}
