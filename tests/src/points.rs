@@ -2,6 +2,9 @@
 
 use std::os::unix::fs::symlink;
 
+use rustix::process::Signal;
+
+use crate::cluster::copies;
 use crate::developer::{Developer, HOST};
 use crate::disk::Disk;
 use crate::stand_ins;
@@ -76,10 +79,14 @@ impl Database {
     /// Cuts the node's power, and waits until the database answers again.
     pub fn cut_power(&mut self) {
         let world = &mut self.developer.world;
-        self.disk.power_off();
+        let data_dir = world.cluster.temp_dir().join("n0");
         world.cluster.kill_node("n0");
+        // The pid files of the volume processes are on the disk.
+        copies::signal(&data_dir, Signal::KILL);
+        self.disk.power_off();
         let docker = world.docker(0);
         docker.kill(&docker.containers(&[], false));
+        copies::kill(&data_dir);
         self.disk.power_on();
         world.start_agent(0, &["--gateway"]);
         self.developer.eventually(&format!("{SHELL}\ncommits"));

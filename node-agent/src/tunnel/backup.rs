@@ -183,7 +183,7 @@ impl Tunnel {
                 return error;
             }
             let why = format!(
-                "cannot read the changed files within a pause of {limit:?}; allow a longer pause, or use the class `replicated`"
+                "cannot read the changed files within a pause of {limit:?}; allow a longer one, or make the volume replicated, which needs no pause, also on one machine. Its services stop once while its data is copied. In a Compose file, give it `x-skiff: {{copies: 2, size: SIZE}}` with room to grow; otherwise stop its pods, and run `skiff volume convert CLAIM`"
             );
             io::Error::new(error.kind(), why)
         };

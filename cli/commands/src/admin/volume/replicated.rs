@@ -156,6 +156,9 @@ impl Claim {
     fn print_copies(&self, record: &Record) -> Result<(), CliError> {
         record.problem.iter().for_each(|problem| print::warning(problem));
         let nodes: Vec<_> = record.healthy().collect();
+        if record.wanted_copies == 1 {
+            print::note("The cluster has one machine. The other copies follow when more join.");
+        }
         print::line(&format!(
             "{} is {} on {}",
             self.key.name,

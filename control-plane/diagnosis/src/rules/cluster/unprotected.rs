@@ -61,7 +61,7 @@ fn failed_point(state: &State, points: &Points) -> Option<Finding> {
         "The daily restore point of project {} has failed: {}. {last}",
         points.project, failure.message
     );
-    let remedy = "Free disk space, or give the volume `x-skiff: {copies: 2}`, which needs no pause; it is tried again within six hours. If a backup schedule saves the project, turn the points off: `x-skiff: {daily-points: false}`, or `skiff deploy --daily-points false`";
+    let remedy = "Free disk space, or give the volume `x-skiff: {copies: 2, size: SIZE}`, which needs no pause, also on one machine; it is tried again within six hours. If a backup schedule saves the project, turn the points off: `x-skiff: {daily-points: false}`, or `skiff deploy --daily-points false`";
     Some(warning(Cause::DailyPointFailed, (&record).into(), &evidence, remedy.to_owned()))
 }
 

@@ -33,3 +33,21 @@ fn points_on_ext4_keep_every_commit_through_power_cuts() {
 fn points_with_reflinks_keep_every_commit_through_power_cuts() {
     points_keep_every_commit(Disk::with_reflinks(DISK_MB));
 }
+
+#[test]
+fn a_refused_point_offers_a_single_copy_which_needs_no_pause() {
+    let mut database = Database::start(Disk::new(DISK_MB), SCALE);
+    database.run(
+        "db sh -c 'cd $PGDATA; echo $$ >/tmp/writer; while :; do touch base/*/*; done' &
+        skiff annotate pvc --all skiff.io/backup-max-pause=1ms
+        RELEASE=1 fails 'x-skiff: {copies: 2, size: SIZE}' skiff compose up
+        db sh -c 'kill $(cat /tmp/writer)'; wait
+        sed -i 's/{data: }/{data: {x-skiff: {copies: 2, size: 1g}}}/' compose.yaml
+        RELEASE=1 says 'in sync on n0' skiff compose up
+        release 'delete from pgbench_history'",
+    );
+    let status = database.run("skiff volume ls; skiff status || true");
+    assert!(!status.contains("degraded"), "{status}");
+    database.cut_power();
+    database.run(RESTORED);
+}

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use skiff_api::Kind;
 use skiff_api::quantity::size;
 use skiff_api::volume::replication::Placement;
 use skiff_api::volume::scrub::{LISTED_BLOCKS_MAX, ScrubReport};
@@ -103,6 +104,12 @@ impl<'a> Volume<'a> {
     /// Follows the number of copies that the claim asks for. One is given up only after a new scrub, because it may be
     /// the only one on which some page is intact.
     pub(super) fn follow_wanted_copies(&mut self) {
+        // On one machine, the class serves for its snapshots. A volume that has lost a copy still lacks it.
+        let never_had_copy = self.placement().is_new() || self.record.wanted_copies == 1;
+        if never_had_copy && self.state.list(Kind::Node, None).nth(1).is_none() {
+            self.record.wanted_copies = 1;
+            return;
+        }
         if self.claim.is_none() {
             return;
         }

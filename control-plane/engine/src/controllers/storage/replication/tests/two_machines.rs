@@ -102,3 +102,28 @@ fn a_recovery_promotes_nothing_if_only_the_server_was_lost() {
     site.run(10);
     assert_eq!(site.show("c"), "in sync: n1 n2");
 }
+
+#[test]
+fn one_machine_has_one_copy_until_a_second_joins() {
+    let mut site = Site::new();
+    let node = |site: &Site, name| site.world.state.get(&Key::cluster(Kind::Node, name)).cloned();
+    let second = node(&site, "n2").unwrap().to_value();
+    let remove = |site: &mut Site, name| {
+        site.world.apply(vec![Write::remove(&node(site, name).unwrap())]);
+        site.off.insert(name);
+    };
+    remove(&mut site, "n2");
+    remove(&mut site, "n3");
+    site.start(Kind::StatefulSet, &[("c", "replicated")], json!({}));
+    site.run_long();
+    assert_eq!(site.show("c"), "in sync: n1");
+
+    site.world.put(second);
+    site.power_on("n2");
+    site.run(10);
+    assert_eq!(site.show("c"), "in sync: n1 n2");
+
+    remove(&mut site, "n2");
+    site.run(10);
+    assert_eq!(site.show("c"), "degraded: n1", "a lost copy stays missing");
+}
