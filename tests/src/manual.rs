@@ -21,7 +21,7 @@ pub enum Step {
     Text(String),
 }
 
-/// A `diff` block, whose first line is `# FILE`.
+/// A `diff` block, or a `yaml` block with a new file. Its first line is `# FILE`.
 pub struct Edit {
     /// The file's path, relative to the terminal's directory.
     pub file: String,
@@ -44,6 +44,15 @@ impl Edit {
         }
     }
 
+    fn new_file(block: &str) -> Self {
+        let (heading, text) = block.split_once('\n').expect("the name of a file");
+        Self {
+            file: heading.trim_start_matches("# ").to_owned(),
+            before: String::new(),
+            after: text.to_owned(),
+        }
+    }
+
     /// The file's new text. A file that does not exist has an empty text.
     ///
     /// # Panics
@@ -60,7 +69,7 @@ impl Edit {
 /// line that starts with `$ ` is a command, and the lines below it are its output.
 ///
 /// # Panics
-/// If the page has another kind of block than those and `diff`.
+/// If the page has another kind of block than those, `diff` and `yaml`.
 #[must_use]
 pub fn steps(page: &str) -> Vec<Step> {
     let mut steps = Vec::new();
@@ -76,6 +85,7 @@ pub fn steps(page: &str) -> Vec<Step> {
             Some(("text", text)) => show(&mut steps, text),
             Some(("console", transcript)) => add_transcript(&mut steps, transcript),
             Some(("diff", block)) => steps.push(Step::Edit(Edit::parse(block))),
+            Some(("yaml", block)) => steps.push(Step::Edit(Edit::new_file(block))),
             _ => panic!("neither commands nor their output: {part}"),
         }
     }

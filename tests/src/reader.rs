@@ -17,7 +17,7 @@ use crate::stand_ins;
 pub const LAPTOP: usize = 3;
 const DISK_MB: u64 = 8000;
 /// The host names that the guides use, which lead to the first machine or to the virtual IP.
-const NAMES: &str = "store.test staging.store.test";
+const NAMES: &str = "store.test staging.store.test notes.test";
 
 /// The reader's machines and bucket.
 pub struct Reader {
@@ -116,9 +116,11 @@ fn install_programs(machines: &Machines, number: usize) {
     let plugins = "/usr/local/lib/docker/cli-plugins";
     let script = format!("mv skiff /usr/bin/; mkdir -p {plugins}");
     machines.shell(number, &script).ok();
-    // The machines have Docker's daemon, but not its command.
-    let docker = machines.path(number, "/usr/local/bin/docker");
-    fs::copy("/usr/bin/docker", docker).expect("copy docker");
+    // The machines have Docker's daemon, but neither its command nor its init process.
+    for program in ["docker", "docker-init"] {
+        let target = machines.path(number, "/usr/local/bin").join(program);
+        fs::copy(Path::new("/usr/bin").join(program), target).expect("copy the program");
+    }
     for plugin in ["docker-buildx/docker-buildx", "docker-compose/bin/docker-compose"] {
         let name = Path::new(plugin).file_name().expect("a file");
         let target = machines.path(number, plugins).join(name);

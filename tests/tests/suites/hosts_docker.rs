@@ -16,7 +16,7 @@ use skiff_tests::wait;
 use skiff_tests::world::{PORT, Pod, RequestSource, World, echo};
 
 const GATEWAY: &str = "--gateway=0.0.0.0:8090";
-/// The ports that `docs/networking.md` requires to be open: the API, the gateway and VXLAN.
+/// The ports that `docs/firewalls.md` requires to be open: the API, the gateway and VXLAN.
 const ALLOWED: [&str; 2] = ["6443,8090/tcp", "8472/udp"];
 /// The host that is not a node.
 const OUTSIDE: RequestSource<'_> = RequestSource::Host(3);

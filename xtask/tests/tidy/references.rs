@@ -19,7 +19,7 @@ fn the_reference_of_annotations_has_exactly_the_keys_of_the_source() {
     }
     let documented = keys(&read(&root().join("docs/annotations.md")));
     // The annotations of an Ingress are in the gateway's tables, without their prefix.
-    let gateway = read(&root().join("docs/gateway.md"));
+    let gateway = read(&root().join("docs/ingress-annotations.md"));
     for names in table_rows(&gateway).filter_map(|row| row.into_iter().next()) {
         for name in names.split(", ") {
             used.remove(&format!("gateway.{DOMAIN}{name}"));

@@ -1,4 +1,4 @@
-//! The complete list of a node's permissions. A test checks that `docs/security.md` matches it.
+//! The complete list of a node's permissions. A test checks that `docs/internals/permissions.md` matches it.
 //!
 //! Nodes are untrusted. A node may write its own Node (created by the servers when it joined), the status of its own
 //! pods, and Events about them. It may read the objects that its pods reference, and those that pod networking needs.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The CLI reaches no server. This cannot be an alert; use a [heartbeat](monitoring.md#heartbeat). Severity:
+    /// The CLI reaches no server. This cannot be an alert; use a [heartbeat](alerts.md#heartbeat). Severity:
     /// critical.
     ApiUnreachable,
     /// The servers that the CLI reaches have no leader. This cannot be an alert; use a
-    /// [heartbeat](monitoring.md#heartbeat). Severity: critical.
+    /// [heartbeat](alerts.md#heartbeat). Severity: critical.
     NoLeader,
     /// A voting server, or the standby of the only one, does not respond to the leader. As info: exactly two vote, and the API needs both.
     /// Severity: critical; warning if another server may fail.
@@ -74,7 +74,7 @@ pub enum Cause {
     /// A copy of a replicated volume is being built or resynced. It is a warning after ten minutes plus the volume's
     /// size at 5 MB/s. Severity: info, then warning.
     VolumeRebuilding,
-    /// No copy of some block of a replicated volume is [proven right](replication.md#damaged-data). Severity: critical.
+    /// No copy of some block of a replicated volume is [proven right](replication-repair.md#damaged-data). Severity: critical.
     VolumeDamaged,
     /// A copy of a replicated volume keeps no checksums yet. It is a warning once a scrub is overdue. Severity: info,
     /// then warning.
@@ -107,11 +107,11 @@ pub enum Cause {
     /// A Service with a selector has no ready endpoint. Not if its workload is scaled to zero, if it is headless and
     /// has no pods, or while its pods terminate or start normally. Severity: critical.
     ServiceWithoutEndpoints,
-    /// A LoadBalancer Service has no address because of a [port conflict](addresses.md#port-conflicts) or its pool. Not
+    /// A LoadBalancer Service has no address because of a [port conflict](load-balancers.md#port-conflicts) or its pool. Not
     /// in its first ten seconds, with a `loadBalancerClass`, or while it is a `ServiceWithoutEndpoints`. Severity:
     /// warning.
     LoadBalancerPending,
-    /// An [extension API server](extension-apis.md#when-a-server-is-down) does not respond. Severity: warning.
+    /// An [extension API server](addons.md#extension-api-servers) does not respond. Severity: warning.
     ApiServiceUnavailable,
     /// A user's last certificate or that in a `kubernetes.io/tls` Secret has 14 days left, or the cluster's CA 90. A
     /// user's is only an info if it was issued for no longer than that. One that Skiff or cert-manager renews must also
@@ -123,14 +123,14 @@ pub enum Cause {
     /// A scheduled backup is late by its own interval, but at least 30 seconds and at most six hours. A suspended
     /// schedule is overdue after 30 seconds. Severity: warning.
     BackupOverdue,
-    /// A schedule has `--keep-*` rules, but its bucket is [append-only](backup.md#append-only-buckets). Severity:
+    /// A schedule has `--keep-*` rules, but its bucket is [append-only](repositories.md#append-only-buckets). Severity:
     /// warning.
     RetentionBlocked,
     /// The latest run of a scheduled [restore drill](backup.md#drills) failed. Severity: warning.
     DrillFailed,
     /// A scheduled drill is late by its own interval, but at least 30 seconds and at most six hours. Severity: warning.
     DrillOverdue,
-    /// The latest [delivery](monitoring.md#delivery) to an alert target failed. This is never sent as an alert.
+    /// The latest [delivery](alerts.md#delivery) to an alert target failed. This is never sent as an alert.
     /// Severity: warning.
     AlertTargetFailing,
     /// A controller panics on an object. Only that object or loop stops, and it is retried with back-off. Severity:
@@ -322,7 +322,7 @@ pub enum Cause {
     /// An object has too many parts to examine.
     Incomplete,
     /// A copy of a replicated volume has writes that its primary lacks, after a restore of a
-    /// [disk snapshot](replication.md#disk-snapshots). Severity: critical.
+    /// [disk snapshot](replication-repair.md#disk-snapshots). Severity: critical.
     VolumeDiverged = 137,
     /// A [release](releases.md#interruptions) was interrupted after it had changed something. It is an info if it had
     /// changed nothing, or if its command has reported the failure. Severity: warning, info.
@@ -333,11 +333,11 @@ pub enum Cause {
     /// No scrub of a replicated volume has finished for two days more than its interval and the time of a rebuild.
     /// Severity: warning.
     ScrubOverdue,
-    /// Not reported any more: a [restore](backup.md#restore) changes code and data in one write.
+    /// Not reported any more: a [restore](restore.md#from-a-backup) changes code and data in one write.
     RestoreUnfinished,
     /// A stored [annotation](annotations.md) has an invalid value, and so has no effect. Severity: warning.
     InvalidSetting,
-    /// A project's [daily restore point](releases.md#daily-restore-points) could not be taken, as when it needs a pause of
+    /// A project's [daily restore point](restore-points.md#daily-restore-points) could not be taken, as when it needs a pause of
     /// over a second or the disk is short. Severity: warning.
     DailyPointFailed,
     /// Data in a namespace has had no [backup](backup.md#data-without-a-backup) off its machine for a week. Severity: warning.

@@ -61,11 +61,11 @@ table! {
     QUEUE: Flag = row("skiff.io/queue", &[Kind::ResourceQuota], Flag, "false",
         "The namespace's Jobs [queue](batch.md#queues)");
     ADDRESS_POOL: Text = row(address::POOL, &[Kind::Service], Text("a pool's name, or nodes"), "",
-        "The [pool](addresses.md#loadbalancer-services) of its address");
+        "The [pool](load-balancers.md#address-pools) of its address");
     DNS_ALIASES: Text = row("skiff.io/dns-aliases", &[Kind::Service], Text("names, separated by commas"), "",
-        "[Further names](compose.md#names)");
+        "[Further names](compose-network.md#names)");
     ACME_RENEW_AT: Time = row("gateway.skiff.io/acme-renew-at", &[Kind::Secret], Time, "",
-        "When Skiff [renews the certificate](gateway.md#renewal). A past time renews it now");
+        "When Skiff [renews the certificate](https.md#renewal). A past time renews it now");
     NETWORK_CLOSED: Flag = protection(routing::CLOSED, &[Kind::ConfigMap], Flag, "false",
         "On `skiff-network`: [neighbours cannot reach pods](networking.md#who-reaches-pods)");
     FALLBACK: Flag = row(isolation::FALLBACK, &[Kind::NetworkPolicy], Flag, "false",
@@ -79,7 +79,7 @@ table! {
     SCRUB_EVERY: Interval = row("skiff.io/scrub-every", &[Kind::PersistentVolumeClaim, Kind::StorageClass], Interval("for no periodic scrubs"), "7d",
         "The [time between scrubs](replication.md#settings)");
     REBUILD_AFTER: Span = row("skiff.io/rebuild-after", &[Kind::PersistentVolumeClaim], Span("1ms", "24h"), "5m",
-        "How long a copy may be away before it is [rebuilt](replication.md#rebuilds)");
+        "How long a copy may be away before it is [rebuilt](replication.md#failures)");
     REPLICATED: Flag = protection("skiff.io/replicated", &[Kind::PersistentVolumeClaim], Flag, "false",
         "A `local` claim is replicated, as after a [conversion](replication.md#convert-a-local-claim)");
     TRASH_RETENTION: Lifetime = protection(volume::inventory::RETENTION, &[Kind::PersistentVolumeClaim, Kind::PersistentVolume, Kind::StorageClass], Lifetime("to delete the data at once"), "7d",
@@ -93,5 +93,5 @@ table! {
     EXTERNAL_BACKUPS: Flag = row("skiff.io/external-backups", &[Kind::Namespace], Flag, "false",
         "Another tool saves its data, so [a lack of backups](backup.md#data-without-a-backup) is no finding");
     CLONE_TTL: Lifetime = row("skiff.io/clone-ttl", &[Kind::Namespace], Lifetime("for no end"), "",
-        "The lifetime of a [clone](backup.md#expiry)");
+        "The lifetime of a [clone](clones.md#expiry)");
 }

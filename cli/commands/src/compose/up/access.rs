@@ -36,7 +36,7 @@ enum Refusal {
 If one of them calls the project, first add these lines to both Compose files, and `networks: [default, shared]` to the services that talk:
   networks:
     shared: {{external: true}}
-For any other caller, such as an Ingress of your own, see \"Who reaches a project\" in docs/compose.md. Then confirm with --isolate"
+For any other caller, such as an Ingress of your own, see \"Who reaches a project\" in docs/compose-network.md. Then confirm with --isolate"
     )]
     Closes { project: String, others: String },
     #[error(

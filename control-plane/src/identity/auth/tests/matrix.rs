@@ -1,4 +1,4 @@
-//! Tries every request against a server and compares the allowed ones with the table in `docs/security.md`.
+//! Tries every request against a server and compares the allowed ones with the table in `docs/internals/permissions.md`.
 //!
 //! The callers are a compromised node, the agent join token, an anonymous client, a ServiceAccount without roles, one
 //! with the `view` role, a read-only user, and a revoked user. Kinds, subresources and paths are taken from the code, so a new one must
@@ -27,10 +27,10 @@ use crate::identity::authn::{account, users};
 use crate::identity::pki::{Pki, ServerNames};
 use crate::server::{Server, ServerConfig};
 
-const TABLE: &str = include_str!("../../../../../docs/security.md");
+const TABLE: &str = include_str!("../../../../../docs/internals/permissions.md");
 const HEADING: &str = "## What a node may do";
 
-/// A row of the table in `docs/security.md`: which caller may use which verbs on which objects.
+/// A row of the table in `docs/internals/permissions.md`: which caller may use which verbs on which objects.
 #[derive(Debug)]
 struct Row {
     who: String,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::route::{Settings, Table, build};
 
-const DOCS: &str = include_str!("../../../../../docs/gateway.md");
+const DOCS: &str = include_str!("../../../../../docs/ingress-annotations.md");
 
 /// All annotations listed in the ingress-nginx documentation.
 const ALL: &str = "auth-always-set-cookie auth-keepalive auth-keepalive-requests auth-keepalive-share-vars \

@@ -1,5 +1,6 @@
-//! Follows the guides in `docs/guides/` in their order, on machines on which nothing is installed at first. Each
-//! command must end as the page shows, and print what it shows. `target/tmp/guides.txt` gets their whole output.
+//! Follows README, and the guides in `docs/guides/` in their order, on machines on which nothing is installed at first.
+//! Each command must end as the page shows, and print what it shows. `target/tmp/readme.txt` and `guides.txt` get their
+//! whole output.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -7,15 +8,28 @@ use std::path::Path;
 use std::time::Duration;
 
 use skiff_tests::manual::{Step, compare, steps, without_numbers};
-use skiff_tests::reader::Reader;
+use skiff_tests::reader::{LAPTOP, Reader};
 use skiff_tests::skiff::root;
 use skiff_tests::wait;
 
-const GUIDES: [&str; 6] =
-    ["from-compose", "release", "staging", "three-machines", "backup", "dead-machine"];
+const GUIDES: [&str; 11] = [
+    "from-compose",
+    "backup",
+    "release",
+    "failed-release",
+    "staging",
+    "ci",
+    "password",
+    "sqlite",
+    "two-machines",
+    "three-machines",
+    "dead-machine",
+];
 /// A reader repeats these until the cluster has done what the page describes.
-const QUERIES: [&str; 8] = [
+const QUERIES: [&str; 10] = [
     "curl -s http",
+    "curl -s --cacert",
+    "skiff why",
     "skiff get ",
     "skiff status",
     "skiff cluster status",
@@ -29,19 +43,52 @@ const QUERY_MAX: Duration = Duration::from_secs(180);
 
 #[test]
 fn the_guides_work_as_written() {
-    let mut reader = Reader::start();
+    let reader = Reader::start();
     run_under_docker_compose(&reader);
+    follow_pages(
+        reader,
+        &GUIDES.map(|guide| read(&format!("docs/guides/{guide}.md"))),
+        "guides.txt",
+    );
+}
+
+#[test]
+fn the_uses_in_readme_work_as_written() {
+    let reader = Reader::start();
+    let set_up = r#"ssh root@10.0.0.1 skiff install server
+        ssh root@10.0.0.1 skiff user add ann --admin | skiff user import
+        mkdir shop; cd shop
+        printf 'FROM python:3.11-slim\nEXPOSE 8000\nCMD ["python3", "-m", "http.server"]\n' >Dockerfile"#;
+    reader.run(&reader.localize(set_up)).ok();
+    let page = read("README.md");
+    let (uses, _) = page.split_once("\n## Install").unwrap();
+    follow_pages(reader, &[uses.to_owned()], "readme.txt");
+}
+
+fn read(page: &str) -> String {
+    fs::read_to_string(root().join(page)).expect("read the page")
+}
+
+/// Goes on after a wrong output, so that one run shows all of them.
+fn follow_pages(mut reader: Reader, pages: &[String], transcript_name: &str) {
+    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(transcript_name);
     let mut transcript = String::new();
-    for guide in GUIDES {
-        let page = fs::read_to_string(root().join(format!("docs/guides/{guide}.md"))).unwrap();
-        for step in steps(&reader.localize(&page)) {
+    let mut differences = Vec::new();
+    for page in pages {
+        for step in steps(&reader.localize(page)) {
             match step {
-                Step::Run { script, shown } => follow(&reader, &script, &shown, &mut transcript),
+                Step::Run { script, shown } => {
+                    let output = follow(&reader, &script, &shown);
+                    write!(transcript, "$ {script}{output}").expect("a string takes any text");
+                    fs::write(&file, &transcript).expect("write the transcript");
+                    differences.extend(check_output(&script, &shown, &output).err());
+                }
                 Step::Edit(edit) => reader.edit(&edit),
                 Step::Text(text) => act(&mut reader, &text),
             }
         }
     }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 /// Before the first guide, the store runs on the first machine, and has two orders.
@@ -59,36 +106,46 @@ fn act(reader: &mut Reader, text: &str) {
     if text.contains("Point your DNS names at the virtual IP") {
         reader.resolve_names_to_virtual_ip();
     }
-    if text.contains("`m0` has lost power") {
-        reader.machines.power_off(0);
+    for number in 0..LAPTOP {
+        if text.contains(&format!("`m{number}` has lost power")) {
+            reader.machines.power_off(number);
+        }
+    }
+    if text.contains("`m0` is back") {
+        reader.machines.power_on(0);
     }
     if text.contains("a new machine with the same address") {
-        reader.replace_machine(0);
+        reader.replace_machine(1);
     }
 }
 
-fn follow(reader: &Reader, script: &str, shown: &str, transcript: &mut String) {
-    let mut output = String::new();
-    let mut attempt = || {
-        let ended = reader.run(script);
-        output.clone_from(&ended.out);
-        let shows_failure = ["error:", "CRITICAL:", "WARNING:"]
+/// Runs a command, which must end as the page shows, and returns its output.
+fn follow(reader: &Reader, script: &str, shown: &str) -> String {
+    let shows_failure = script.starts_with("skiff why")
+        || ["error:", "CRITICAL:", "WARNING:"]
             .iter()
             .any(|word| shown.lines().any(|line| line.starts_with(word)));
+    let attempt = || {
+        let ended = reader.run(script);
         if shows_failure == (ended.code == 0) {
-            return Err(format!("{script}exits with {}:\n{output}", ended.code));
+            return Err(format!("{script}exits with {}:\n{}", ended.code, ended.out));
         }
-        if script.starts_with("curl ") {
-            return compare(shown, &output);
-        }
-        compare(&without_numbers(shown), &without_numbers(&output))
+        Ok(ended.out)
     };
-    if QUERIES.iter().any(|query| script.starts_with(query)) {
-        wait::until(script, QUERY_MAX, attempt);
-    } else {
-        attempt().unwrap_or_else(|why| panic!("{script}{why}"));
+    if !QUERIES.iter().any(|query| script.starts_with(query)) {
+        return attempt().unwrap_or_else(|why| panic!("{why}"));
     }
-    write!(transcript, "$ {script}{output}").expect("a string takes any text");
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("guides.txt");
-    fs::write(file, transcript).expect("write the transcript");
+    wait::until(script, QUERY_MAX, || {
+        let output = attempt()?;
+        check_output(script, shown, &output).map(|()| output)
+    })
+}
+
+fn check_output(script: &str, shown: &str, output: &str) -> Result<(), String> {
+    let compared = if script.starts_with("curl ") {
+        compare(shown, output)
+    } else {
+        compare(&without_numbers(shown), &without_numbers(output))
+    };
+    compared.map_err(|why| format!("{script}{why}"))
 }

@@ -1,6 +1,4 @@
-//! Variables in the cluster: a password is rotated by the manual, and stays so.
-
-use std::fs;
+//! Variables in the cluster: a password is rotated, and stays so.
 
 use skiff_tests::developer::{Developer, HOST};
 use skiff_tests::stand_ins;
@@ -28,6 +26,10 @@ END
     skiff compose up; works 1
     skiff backup schedule main --to node/n0 --suspend --password-file <(echo a-long-phrase); skiff backup now"#;
 
+const ROTATION: &str = r#"echo another-password >password.txt
+    echo "ALTER USER postgres PASSWORD '$(cat password.txt)'" | skiff compose exec -T db psql -U postgres
+    skiff env set DB_PASSWORD <password.txt; skiff compose up"#;
+
 const AFTERWARDS: &str = r#"fails 'authentication failed' inside web 'psql postgres://postgres:postgres@db'
     works 1; says yes skiff env ls
     says 'hides the value in the env file' env VERSION=2 skiff compose up; works 2
@@ -38,14 +40,11 @@ const AFTERWARDS: &str = r#"fails 'authentication failed' inside web 'psql postg
     skiff compose down --purge --yes; says 'has no variables' skiff env ls"#;
 
 #[test]
-fn a_password_that_is_rotated_by_the_manual_outlasts_an_old_checkout_and_a_rollback() {
+fn a_rotated_password_outlasts_an_old_checkout_and_a_rollback() {
     let mut developer = Developer::start(&[], 0);
     developer.join(0..1);
     stand_ins::import(&developer.world.docker(HOST));
-    let manual = fs::read_to_string(skiff_tests::skiff::root().join("docs/variables.md")).unwrap();
-    let (_, section) = manual.split_once("## Rotate a password").unwrap();
-    let steps = section.split("```").nth(1).unwrap().strip_prefix("sh").unwrap();
-    run(&developer, &format!("{PROJECT}{steps}{AFTERWARDS}"));
+    run(&developer, &[PROJECT, ROTATION, AFTERWARDS].join("\n"));
 }
 
 #[test]
