@@ -81,7 +81,7 @@ fn follow_pages(mut reader: Reader, pages: &[String], transcript_name: &str) {
                     let output = follow(&reader, &script, &shown);
                     write!(transcript, "$ {script}{output}").expect("a string takes any text");
                     fs::write(&file, &transcript).expect("write the transcript");
-                    differences.extend(check_output(&script, &shown, &output).err());
+                    differences.extend(difference(&script, &shown, &output));
                 }
                 Step::Edit(edit) => reader.edit(&edit),
                 Step::Text(text) => act(&mut reader, &text),
@@ -137,15 +137,16 @@ fn follow(reader: &Reader, script: &str, shown: &str) -> String {
     }
     wait::until(script, QUERY_MAX, || {
         let output = attempt()?;
-        check_output(script, shown, &output).map(|()| output)
+        difference(script, shown, &output).map_or(Ok(output), Err)
     })
 }
 
-fn check_output(script: &str, shown: &str, output: &str) -> Result<(), String> {
+/// How a command's output differs from what the page shows.
+fn difference(script: &str, shown: &str, output: &str) -> Option<String> {
     let compared = if script.starts_with("curl ") {
         compare(shown, output)
     } else {
         compare(&without_numbers(shown), &without_numbers(output))
     };
-    compared.map_err(|why| format!("{script}{why}"))
+    compared.err().map(|why| format!("{script}{why}"))
 }
